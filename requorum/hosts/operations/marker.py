@@ -39,24 +39,44 @@ def marker_for(
     """
     if facts.marker or lost:
         return replace(template, found=facts.baseline)
-    unit, conf = facts.unit, facts.conf
-    written = facts.has_data and not foreign and not (facts.data and facts.data.unwritten)
-    if template.restore and facts.data and facts.data.is_damaged:  # an abort could not start etcd on damaged data
-        written = False
-    is_replaced = any(work.name == REPLACE and facts.name in work.hosts for work in template.repairs)
-    if is_replaced and facts.data and (facts.data.error or facts.data.crash):
-        written = False
-    etcd, fenced = ("inactive", True) if removed else (unit.active, unit.fenced)
-    if facts.move and facts.move.cannot_bind:  # an abort cannot start it on the address that the host has lost
-        etcd = "failed"
-    is_started = any(work.name == START and facts.name in work.hosts for work in template.repairs)
-    if is_started and unit.is_running and is_stopped(facts):  # an abort must not wait for an etcd that keeps exiting
-        etcd = "failed"
+    unit = facts.unit
+    conf = facts.conf
     files = {} if is_single_file(conf) else {**dict.fromkeys(editable_paths(conf), ""), **checksums(conf)}
     baseline = Baseline(
-        etcd, unit.file_state, fenced, facts.has_data, written, conf.sha256, tuple(sorted(files.items()))
+        etcd=_state_to_restore(facts, template, is_removed=removed),
+        enabled=unit.file_state,
+        fenced=removed or unit.fenced,
+        data=facts.has_data,
+        written=not foreign and _has_startable_data(facts, template),
+        conf=conf.sha256,
+        files=tuple(sorted(files.items())),
     )
     return replace(template, found=baseline)
+
+
+def _has_startable_data(facts: HostFacts, marker: Marker) -> bool:
+    """Return whether the host has a real member's data, on which an abort could start etcd."""
+    if not facts.has_data:
+        return False
+    data = facts.data
+    if data is None:
+        return True
+    if data.unwritten or (marker.restore and data.is_damaged):
+        return False
+    return not (_is_repaired(facts, marker, REPLACE) and (data.error or data.crash))
+
+
+def _state_to_restore(facts: HostFacts, marker: Marker, *, is_removed: bool) -> str:
+    """Return the ActiveState to which an abort returns etcd."""
+    if facts.move and facts.move.cannot_bind:
+        return "failed"  # An abort cannot start it on the address that the host has lost.
+    if _is_repaired(facts, marker, START) and facts.unit.is_running and is_stopped(facts):
+        return "failed"  # An abort must not wait for an etcd that keeps exiting.
+    return "inactive" if is_removed else facts.unit.active
+
+
+def _is_repaired(facts: HostFacts, marker: Marker, repair: str) -> bool:
+    return any(work.name == repair and facts.name in work.hosts for work in marker.repairs)
 
 
 def write_marker(
@@ -167,7 +187,9 @@ def remove_marker(facts: HostFacts, *, whole: bool, reached: Collection[str]) ->
         whole: No member is missing, so none can come back with stale data.
         reached: The hosts that this run has reached.
     """
-    removal, forced, current = RemoveFile(facts.name, marker.PATH), facts.forced_by, facts.marker
+    removal = RemoveFile(facts.name, marker.PATH)
+    forced = facts.forced_by
+    current = facts.marker
     if forced is None:
         return [removal]
     still_unreached = tuple(name for name in forced.unseen if name not in reached)

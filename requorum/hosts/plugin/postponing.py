@@ -81,6 +81,7 @@ def find_subject(run: Run, step: Step, host: str, failure: Failure) -> str:
         return JOIN
     if step.number == _MEMBER_CERTIFYING_STEP and can_start_without(diagnosis, run.reached, host):
         return JOIN
+    # Any other step can be postponed only on a host that has no data.
     if host not in run.reached or not is_dataless(diagnosis, run.reached[host]):
         return ""
     if step.number in (_GUARDING_STEP, _LAUNCHER_TRIAL) or step.on == Role.KUBERNETES:

@@ -92,7 +92,9 @@ class HostRunHooks(RunHooks):
         """Only the marker of the forced start is left then."""
         diagnosis = self._run.current_diagnosis
         survivor = self._run.reached.get(diagnosis.survivor)
-        if not (survivor and survivor.api.is_healthy and survivor.forced_by and survivor.forced_by.plan == plan):
+        if survivor is None or not survivor.api.is_healthy:
+            return False
+        if survivor.forced_by is None or survivor.forced_by.plan != plan:
             return False
         return not (diagnosis.others or diagnosis.joiners or diagnosis.removals or diagnosis.missing)
 

@@ -123,9 +123,12 @@ def _can_go_ahead(run: Run) -> bool:
     It can be rolled back until the forced start, which waits for those dials. That is not certain of site steps or of a
     resumed recovery.
     """
-    is_new = not any(facts.marker for facts in run.reached.values())
-    is_reversible = run.mode == "recovery" and is_new and not run.inventory.steps and not run.is_restoring
-    return is_reversible and all(name in run.survey and run.inventory.consent.is_lost(name) for name in run.unanswered)
+    is_resumed = any(facts.marker for facts in run.reached.values())
+    if run.mode != "recovery" or run.is_restoring:
+        return False
+    if is_resumed or run.inventory.steps:
+        return False
+    return all(name in run.survey and run.inventory.consent.is_lost(name) for name in run.unanswered)
 
 
 def _survey(run: Run, may_go_ahead: bool) -> tuple[str, ...]:
@@ -155,7 +158,8 @@ def _survey(run: Run, may_go_ahead: bool) -> tuple[str, ...]:
             run.surveyor = replace(run.surveyor, lost=run.surveyor.lost.union(idle))
     end_overtaken_repairs(run)
     run.adopt_recovery()
-    restores, aborts = run.is_restoring, run.mode == "abort"
+    restores = run.is_restoring
+    aborts = run.mode == "abort"
     names_member = not set(run.request.decisions.lost) <= set(run.survey)
     used = Decisions.parse(read_earlier_flags(run.folder, run.inventory.host_names) if names_member else ())
     recalled = recall_decisions(

@@ -35,7 +35,9 @@ _HOST_FAULTS = frozenset({
 
 def leave_out_unfit(run: Run, diagnosis: HostDiagnosis, decide_again: Callable[[Run], HostDiagnosis]) -> HostDiagnosis:
     """Return a diagnosis without the joiners that have obstacles, or a refusal if nothing is gained without them."""
-    if not (diagnosis.joiners or diagnosis.others) or diagnosis.rollback or diagnosis.verdict is Verdict.UNDELETE:
+    if not diagnosis.joiners and not diagnosis.others:
+        return diagnosis
+    if diagnosis.rollback or diagnosis.verdict is Verdict.UNDELETE:
         return diagnosis
     if diagnosis.restore:
         return _leave_out_of_restore(run, diagnosis, decide_again)
@@ -56,9 +58,12 @@ def _leave_out_of_restore(
     run: Run, diagnosis: HostDiagnosis, decide_again: Callable[[Run], HostDiagnosis]
 ) -> HostDiagnosis:
     """Return a restore without the emptied hosts that cannot start from its snapshot, if any other host can."""
-    # A restore that has begun has fixed its members, and a cluster that serves can wait for all hosts.
-    if not diagnosis.acts or not diagnosis.down or diagnosis.snapshot is None or run.own_markers:
+    if not diagnosis.acts or diagnosis.snapshot is None:
         return diagnosis
+    if not diagnosis.down:
+        return diagnosis  # A cluster that serves can wait for all hosts.
+    if run.own_markers:
+        return diagnosis  # A restore that has begun has fixed its members.
     view = run.with_diagnosis(diagnosis)
     authority = Authority(view)
     members = [run.reached[name] for name in diagnosis.members]
@@ -82,7 +87,9 @@ def _leave_out_of_restore(
 
 def find_obstacles(run: Run, name: str) -> Iterator[Problem]:
     """Yield what the survey shows to prevent a join. `_find_host_faults` adds what prevents any change."""
-    facts, authority, etcd = run.reached[name], Authority(run), EtcdMember(run, name)
+    facts = run.reached[name]
+    authority = Authority(run)
+    etcd = EtcdMember(run, name)
     survivor = authority.as_renewed(EtcdMember(run, run.current_diagnosis.survivor))
     keeps_data = facts.has_data and name not in run.current_diagnosis.others
     for problem in check_joinable(facts, survivor, authority.problems(etcd), made=authority.kinds(etcd)):

@@ -30,9 +30,13 @@ class RecoveryProcedure(Procedure):
 
     def diagnose(self, diagnosis: HostDiagnosis) -> HostDiagnosis:
         """Keep an approved plan's survivor if the diagnosis chose another only for being the leader now."""
-        chosen, approved = self.run.reached.get(diagnosis.survivor), self.run.approved_survivor
-        is_any_member = chosen and chosen.api.is_healthy and not (chosen.own_marker or chosen.forced_by)
-        return replace(diagnosis, survivor=approved) if is_any_member and approved in diagnosis.members else diagnosis
+        chosen = self.run.reached.get(diagnosis.survivor)
+        approved = self.run.approved_survivor
+        if chosen is None or not chosen.api.is_healthy:
+            return diagnosis
+        if chosen.own_marker or chosen.forced_by:
+            return diagnosis  # It is the survivor of an earlier run, and not just the leader.
+        return replace(diagnosis, survivor=approved) if approved in diagnosis.members else diagnosis
 
     def applies(self) -> bool:
         """Return True, because there is always a verdict to report."""

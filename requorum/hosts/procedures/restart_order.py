@@ -34,8 +34,10 @@ def diagnosis_of(roles: Roles | Run) -> HostDiagnosis:
 
 def can_spare_a_member(roles: Roles | Run, moment: Moment) -> bool:
     """Return whether the cluster has a quorum at that moment while one of its running voters is stopped."""
-    diagnosis, reached = diagnosis_of(roles), roles.reached
-    final, kept = roles.hosts(Role.FINAL_MEMBERS), {*diagnosis.members, *diagnosis.to_start}
+    diagnosis = diagnosis_of(roles)
+    reached = roles.reached
+    final = roles.hosts(Role.FINAL_MEMBERS)
+    kept = {*diagnosis.members, *diagnosis.to_start}
     removed = voter_ids_of(diagnosis.removals)
     absent = 0 if diagnosis.verdict is Verdict.LOST else len(diagnosis.missing) + len(diagnosis.unknown_members)
     remaining = len(kept) + absent
@@ -43,7 +45,8 @@ def can_spare_a_member(roles: Roles | Run, moment: Moment) -> bool:
     if survivor and survivor.api.is_healthy and survivor.api.members:
         staying = {member.id for member in survivor.api.members.voters} - removed
         present = {own_id(facts) for name, facts in reached.items() if name in final}
-        remaining, absent = len(staying), min(absent, len(staying - present))
+        remaining = len(staying)
+        absent = min(absent, len(staying - present))
     serving = [name for name in {*kept, *(replacement.host for replacement in diagnosis.replaced)} if name in reached]
     running, voters = {
         Moment.AT_ONCE: (sum(reached[name].api.is_healthy for name in serving), remaining + len(removed)),
@@ -59,14 +62,20 @@ def can_wait_for_joins(roles: Roles | Run) -> bool:
 
     It does not if hosts join as voters, or if the members restart before the joins for another reason.
     """
-    diagnosis, reached = diagnosis_of(roles), roles.reached
+    diagnosis = diagnosis_of(roles)
+    reached = roles.reached
     final = [reached[name] for name in roles.hosts(Role.FINAL_MEMBERS) if name in reached]
-    return (
-        not diagnosis.down
-        and not diagnosis.is_survivor_exposed
-        and len({*diagnosis.members, *diagnosis.to_start}) > 1
-        and not any(roles.hosts(role) for role in (Role.PROBED_MEMBERS, Role.BUMPED))
-        and not set(roles.hosts(Role.MOVED)) & set(diagnosis.members)
-        and (not diagnosis.joiners or has_learners(reached[diagnosis.survivor], final))
-        and can_spare_a_member(roles, Moment.AFTER_JOINS)
+    if diagnosis.down or diagnosis.is_survivor_exposed:
+        return False
+    if len({*diagnosis.members, *diagnosis.to_start}) <= 1:
+        return False
+    restarts_before_joins = (
+        roles.hosts(Role.PROBED_MEMBERS)
+        or roles.hosts(Role.BUMPED)
+        or set(roles.hosts(Role.MOVED)) & set(diagnosis.members)
     )
+    if restarts_before_joins:
+        return False
+    if diagnosis.joiners and not has_learners(reached[diagnosis.survivor], final):
+        return False  # They join as voters.
+    return can_spare_a_member(roles, Moment.AFTER_JOINS)

@@ -165,7 +165,8 @@ def role(select: Callable[[Roles], Collection[str]]) -> LocalRole:
             return {name for name, facts in roles.reached.items() if not facts.has_data}
     """
     made = LocalRole(f"@{select.__name__}")  # The prefix keeps it distinct from every `Role`.
-    made.name, made.select = select.__name__, select
+    made.name = select.__name__
+    made.select = select
     return made
 
 
@@ -201,8 +202,10 @@ class Roles:
 
     @cached_property
     def _by_role(self) -> dict[str, set[str]]:
-        diagnosis, reached = self.diagnosis, self.reached
-        survivor, affected = {diagnosis.survivor}, self._affected()
+        diagnosis = self.diagnosis
+        reached = self.reached
+        survivor = {diagnosis.survivor}
+        affected = self._affected()
         final = {diagnosis.survivor, *diagnosis.members, *diagnosis.to_start, *diagnosis.joiners}
         pods = {name for name, facts in reached.items() if facts.advisor.is_run_by_kubelet} & affected
         kubeadm = {name for name, facts in reached.items() if facts.advisor.restarts_on_edit}
@@ -310,12 +313,13 @@ class Roles:
         """
         if not self.diagnosis.joiners or not self.diagnosis.acts or self._is_quorum_lost:
             return set()
-        return {
-            name
-            for name, facts in self.reached.items()
-            if name in (*self.diagnosis.members, *self.diagnosis.to_start)
-            and (probe_needs_all_members(facts) or (facts.unit.probe_removed and facts.unit.runtime.runs_at_boot))
-        }
+        hosts = set()
+        for name, facts in self.reached.items():
+            if name not in (*self.diagnosis.members, *self.diagnosis.to_start):
+                continue
+            if probe_needs_all_members(facts) or (facts.unit.probe_removed and facts.unit.runtime.runs_at_boot):
+                hosts.add(name)
+        return hosts
 
     def _emptied(self) -> set[str]:
         """Return the hosts that would bootstrap a new cluster while the survivor's pod is down.
@@ -356,14 +360,14 @@ class Roles:
     def _leftovers(self) -> set[str]:
         """Return the hosts with traces of a recovery, Requorum's or a manual one. The run must clear them or stop."""
         ends_complete = not self.diagnosis.missing
-        return {
-            name
-            for name, facts in self.reached.items()
-            if facts.marker
-            or facts.unit.fenced
-            or manual_force_flags(facts)
-            or (ends_complete and (facts.unit.probe_removed or facts.forced_by))
-        }
+        hosts = set()
+        for name, facts in self.reached.items():
+            is_unfinished = facts.marker or facts.unit.fenced or manual_force_flags(facts)
+            # These traces stay for as long as a member is missing.
+            awaits_members = facts.unit.probe_removed or facts.forced_by
+            if is_unfinished or (ends_complete and awaits_members):
+                hosts.add(name)
+        return hosts
 
 
 def _can_force_on_copy(facts: HostFacts, bump: DatabaseBump | Restore | None) -> bool:

@@ -32,7 +32,8 @@ def upgrade_notes(diagnosis: HostDiagnosis, hosts: Iterable[HostFacts]) -> list[
     survivor = next((facts for facts in hosts if facts.name == diagnosis.survivor), None)
     if not isinstance(run, Run) or survivor is None or not is_before_upgrade(survivor.machine.etcd_version):
         return []
-    if not (diagnosis.joiners or diagnosis.snapshot or survivor.marker) or diagnosis.lacks_login:
+    may_have_changed_members = diagnosis.joiners or diagnosis.snapshot or survivor.marker
+    if not may_have_changed_members or diagnosis.lacks_login:
         return []
     try:
         listed = EtcdMember(run, survivor.name).members.members

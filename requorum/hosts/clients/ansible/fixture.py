@@ -43,7 +43,8 @@ class AnsibleGroup:
         file = surveyed_file(run)
         if file is None:
             raise ValueError(f"{run.inventory.path} does not set `ansible_inventory`")
-        self._run, self.surveyed = run, file
+        self._run = run
+        self.surveyed = file
         self._record_path = run.folder.parent / RECORD_NAME
         self.copy = run.backup_folder / "ansible-inventory"
 
@@ -68,7 +69,8 @@ class AnsibleGroup:
 
     def _simulated(self, written: dict[str, str | None]) -> AnsibleFile:
         file = self.surveyed
-        text, record_text = written.get(str(file.path)), written.get(str(self._record_path))
+        text = written.get(str(file.path))
+        record_text = written.get(str(self._record_path))
         if record_text is not None:
             record = parse_record(record_text)
             is_new = file.record is None or file.record.sha256 != record.sha256
@@ -113,7 +115,8 @@ class AnsibleGroup:
                 task = f"Remove {', '.join(self.leaving)} from [{GROUP}] by hand until they are members again."
             saved = f" Its original is {self._original_path(self.surveyed)}." if self.surveyed.record else ""
             return [f"{self} is not edited: {self.manual_reason.rstrip('.')}. {task}{saved}"]
-        run, ca_hosts = self._run, self._ca_hosts
+        run = self._run
+        ca_hosts = self._ca_hosts
         notes = edits.edit_notes(run.inventory, self.surveyed, self.leaving, run.current_diagnosis.joiners)
         removed, first = edits.first_after(run.inventory, self.surveyed, self.leaving, ca_hosts)
         if removed:
@@ -154,14 +157,18 @@ class AnsibleGroup:
         """Return the changes that remove the `leaving` hosts from the group."""
         if self.manual_reason:
             return []
-        inventory, reports = self._run.inventory, self._record_path.parent
-        current, full_copy = self.now, self.copy.with_name("ansible-inventory-whole")
-        file, save_original = edits.with_edits(inventory, current), list[Change]()
+        inventory = self._run.inventory
+        reports = self._record_path.parent
+        current = self.now
+        full_copy = self.copy.with_name("ansible-inventory-whole")
+        file = edits.with_edits(inventory, current)
+        save_original = list[Change]()
         if file.record and file.original != current.original:
             file = replace(file, record=replace(file.record, copy=str(full_copy.relative_to(reports))))
             save_original = [WriteLocalCopy(CONTROL_NODE, str(full_copy), file.original, mode="0600")]
         text, first = self._without(file, {*self.leaving, *edits.absent(inventory, file)})
-        copy, removed = str(self.copy.relative_to(reports)), edits.outside(inventory, file, text)
+        copy = str(self.copy.relative_to(reports))
+        removed = edits.outside(inventory, file, text)
         record = edits.original_record(file, self._run.recovery, copy, removed, first)
         edit = _edit(file, text)
         # The record comes before the edit, so that an interrupted run can resume.
@@ -176,7 +183,8 @@ class AnsibleGroup:
 
     def restore_hosts(self, cluster: Cluster) -> list[Change]:
         """Return the changes that add the hosts of all members back to the group."""
-        file, run = self.surveyed if self.manual_reason else self.now, self._run
+        file = self.surveyed if self.manual_reason else self.now
+        run = self._run
         if self.manual_reason or file.record is None:
             return []
         text, first = self._without(file, set(run.inventory.host_names) - self._members(cluster))
@@ -241,7 +249,8 @@ class AnsibleGroup:
         """Return the changes that restore the group to its state before the recovery."""
         if not self.needs_rollback or not self.surveyed.record:
             return []
-        file, record = self.now, self.surveyed.record
+        file = self.now
+        record = self.surveyed.record
         try:
             text = edits.restored(file)
         except NotEditableError as error:
@@ -270,7 +279,8 @@ class AnsibleGroup:
 
     def describe_unknown_ca(self) -> str:
         """Return why `first_without_ca` cannot determine whether the right host is first; empty if it can."""
-        first, run = self.first_host(), self._run
+        first = self.first_host()
+        run = self._run
         unreachable = [name for name in run.inventory.host_names if name not in run.reached]
         if first in unreachable:
             return f"{first}, the first host of [{GROUP}], is unreachable"
@@ -278,7 +288,8 @@ class AnsibleGroup:
 
     def first_without_ca(self) -> list[Problem]:
         """Return a problem if the first host of the group lacks the CA's key while another host has it."""
-        first, ca_hosts = self.first_host(), sorted(self._ca_hosts)
+        first = self.first_host()
+        ca_hosts = sorted(self._ca_hosts)
         if first not in self._run.reached or first in ca_hosts or not ca_hosts:
             return []
         return [

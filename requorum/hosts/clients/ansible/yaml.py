@@ -64,7 +64,8 @@ def _root(text: str) -> yaml.Node | None:
 
 class _Reader:
     def __init__(self, groups: Groups, lines: list[str]) -> None:
-        self.groups, self._lines = groups, lines
+        self.groups = groups
+        self._lines = lines
 
     def group(self, key: yaml.Node, value: yaml.Node) -> None:
         name = _name(key, "the name of a group")
@@ -95,10 +96,13 @@ class _Reader:
     ) -> Entry:
         number = key.start_mark.line
         raw = self._lines[number]
-        start, end = key.start_mark.column, key.end_mark.column
+        start = key.start_mark.column
+        end = key.end_mark.column
         if raw[start:end][:1] in ("'", '"'):
-            start, end = start + 1, end - 1
-        if group == "etcd" and (flow or raw[start:end] != pattern or raw[: key.start_mark.column].strip()):
+            start = start + 1
+            end = end - 1
+        is_on_own_line = not flow and raw[start:end] == pattern and not raw[: key.start_mark.column].strip()
+        if group == "etcd" and not is_on_own_line:
             raise NotEditableError(f"line {number + 1}: {pattern} is not on a line of its own")
         count = max(self._last_line(value), number) - number + 1
         variables = tuple((str(k.value), str(v.value)) for k, v in pairs(value) if isinstance(v, yaml.ScalarNode))

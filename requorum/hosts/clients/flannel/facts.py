@@ -192,12 +192,14 @@ def parse(output: str) -> Flannel | None:
     notes, conf, original, saved = parts
     pairs = [line.partition("=")[::2] for line in notes.splitlines()]
     values = dict(pairs)
-    active, enabled = values.get("ActiveState", ""), read_file_state(values)
+    active = values.get("ActiveState", "")
+    enabled = read_file_state(values)
     queued = values.get("Job", "0") not in ("", "0")
     try:
         config = flanneld_conf.parse(utf8.verified_text(conf, values.get("sum", ""), PATH))
     except ValueError:
-        if original or saved or "owes" in values or _is_wanted(active, enabled, queued=queued):
+        is_being_recovered = original or saved or "owes" in values
+        if is_being_recovered or _is_wanted(active, enabled, queued=queued):
             raise
         return None
     if config is None:

@@ -73,17 +73,19 @@ class ControlPlane(ClientFixture[ControlPlaneHost]):
     @property
     def to_stop(self) -> list[str]:
         """The hosts whose components may have cached lost objects, or are about to lose their member."""
-        diagnosis, reached = self._cluster.diagnosis, self._cluster.reached
+        diagnosis = self._cluster.diagnosis
+        reached = self._cluster.reached
         is_forced = any(facts.forced for facts in reached if facts.name == diagnosis.survivor)
         if self._cluster.is_replaced or is_forced or diagnosis.discarded:
             return list(self.hosts)
         was_replaced = bool(diagnosis.stale_members) or any(facts.forced_by or facts.restored_by for facts in reached)
-        return [
-            name
-            for name in self.hosts
-            if ClientHost(self._run, name).was_unreachable
-            or (name in (*diagnosis.others, *diagnosis.joiners) and (was_replaced or self.is_stacked(name)))
-        ]
+        hosts = []
+        for name in self.hosts:
+            member_changes = name in (*diagnosis.others, *diagnosis.joiners)
+            was_unreachable = ClientHost(self._run, name).was_unreachable
+            if was_unreachable or (member_changes and (was_replaced or self.is_stacked(name))):
+                hosts.append(name)
+        return hosts
 
     @property
     def to_stop_after_fence(self) -> list[str]:
@@ -156,7 +158,8 @@ class ControlPlane(ClientFixture[ControlPlaneHost]):
 
     def _restarts_while_serving(self, name: str) -> bool:
         """Return whether a host's API server may be working, and has to be restarted for other endpoints."""
-        state, final = self.surveyed(name), frozenset(self._run.hosts(Role.FINAL_MEMBERS))
+        state = self.surveyed(name)
+        final = frozenset(self._run.hosts(Role.FINAL_MEMBERS))
         is_serving = API in state.running and name not in self.to_stop and self._run.mode != "checks"
         return is_serving and bool(disagreements(name, state, final, self.addresses))
 
@@ -182,7 +185,8 @@ class ControlPlane(ClientFixture[ControlPlaneHost]):
         return "Its own certificates are not valid now." if self._left_expired(name) else ""
 
     def _check_certificates(self, name: str) -> list[Problem]:
-        expired, facts = self._left_expired(name), self._run.reached.get(name)
+        expired = self._left_expired(name)
+        facts = self._run.reached.get(name)
         if not expired:
             return []
         if facts and (wrong_clock := check_clock(facts)):  # kubeadm would issue useless certificates.
@@ -225,7 +229,8 @@ class ControlPlane(ClientFixture[ControlPlaneHost]):
 
     def notes(self, name: str) -> list[str]:
         """Return what the operator should know about a host, although it does not block the recovery."""
-        state, known = self.surveyed(name), self.addresses
+        state = self.surveyed(name)
+        known = self.addresses
         # The commands for these restart the kubelet. That would disturb the recovery, so they are printed only at its end.
         obstacles = [problem for problem in self.obstacles(name) if problem.code not in (old_address.CODE, EXPIRED)]
         notes = [f"{problem.summary}\n{problem.remedy}" for problem in (*obstacles, *self.unserved(name))]
@@ -349,5 +354,6 @@ class ControlPlane(ClientFixture[ControlPlaneHost]):
         """Return the checks of the API servers on those of these hosts that can be queried, and can work."""
         expected = [name for name in names if not self.known_fault(name)]
         usable = {name: self.surveyed(name) for name in expected if self._can_be_queried(name)}
-        run, member = self._run, self._cluster.diagnosis.survivor
+        run = self._run
+        member = self._cluster.diagnosis.survivor
         return Verifier(run, usable, member, lambda: page_bounds(run.remotes[member], run.reached[member]))

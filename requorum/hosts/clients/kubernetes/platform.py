@@ -123,7 +123,9 @@ class KubernetesPlatform(Platform[Run]):
 
     def manual_tasks(self, run: Run) -> list[str]:
         """Return which clients the operator has to restart, and what is left of the hosts that are not members."""
-        plane, bump, tasks = _control_plane_of(run), run.bump, self.notes(run)
+        plane = _control_plane_of(run)
+        bump = run.bump
+        tasks = self.notes(run)
         if plane is None:
             # Without a bump, the task that names the clients to restart has the API servers among them.
             is_unmentioned = bump and bump.is_kubernetes and not bump.clients_to_restart
@@ -157,10 +159,11 @@ def _control_plane_of(run: Run) -> ControlPlane | None:
 def _hosts_without_manifest(run: Run) -> list[str]:
     """Return the masters, and the hosts of a stacked control plane, on which no API server of any platform was found."""
     is_stacked = any(name in run.reached for name in run.hosts(Role.KUBERNETES))
-    return [
-        name
-        for name, facts in run.all_reached.items()
-        if ControlPlaneHost.of(facts) is None and name not in run.hosts(Role.MASTERS)
-        if name in run.inventory.master_names
-        or (is_stacked and isinstance(facts, HostFacts) and facts.advisor.is_run_by_kubelet)
-    ]
+    hosts = []
+    for name, facts in run.all_reached.items():
+        if ControlPlaneHost.of(facts) is not None or name in run.hosts(Role.MASTERS):
+            continue
+        is_stacked_host = is_stacked and isinstance(facts, HostFacts) and facts.advisor.is_run_by_kubelet
+        if name in run.inventory.master_names or is_stacked_host:
+            hosts.append(name)
+    return hosts

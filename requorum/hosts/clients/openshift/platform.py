@@ -105,21 +105,18 @@ def _masters_of(run: Run) -> Masters | None:
 
 def _masters_to_change(run: Run) -> tuple[str, ...]:
     """Return all masters if the member list changes; otherwise those on which an earlier run has left work pending."""
-    names, diagnosis = run.hosts(Master.role), run.current_diagnosis
+    names = run.hosts(Master.role)
+    diagnosis = run.current_diagnosis
     listed = run.reached[diagnosis.survivor].api.members if diagnosis.survivor in run.reached else None
-    if (
-        diagnosis.verdict in (Verdict.LOST, Verdict.RESTORE)
-        or diagnosis.joiners
-        or diagnosis.removals
-        or listed is None
-    ):
+    changes_members = diagnosis.verdict in (Verdict.LOST, Verdict.RESTORE) or diagnosis.joiners or diagnosis.removals
+    if changes_members or listed is None:
         return names
     known = host_addresses(run.inventory, run.survey)
     wanted = hosts_of(listed.members, known)
-    return tuple(
-        name
-        for name in names
-        if (master := master_of(run.all_reached[name])).pending_restarts
-        or disagreements(name, master, wanted, known)
-        or ClientHost(run, name).was_unreachable
-    )
+    pending = []
+    for name in names:
+        master = master_of(run.all_reached[name])
+        is_outdated = master.pending_restarts or disagreements(name, master, wanted, known)
+        if is_outdated or ClientHost(run, name).was_unreachable:
+            pending.append(name)
+    return tuple(pending)

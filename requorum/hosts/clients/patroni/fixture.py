@@ -77,9 +77,12 @@ def _find_outdated(run: Run) -> tuple[tuple[PatroniCluster, ...], list[Problem]]
 
 def _may_serve_old_keys(run: Run) -> bool:
     """Return whether the run will start etcd on data that may lack writes, and that clients are not already using."""
-    diagnosis, reached = run.current_diagnosis, list(run.reached.values())
+    diagnosis = run.current_diagnosis
+    reached = list(run.reached.values())
     is_lossless = diagnosis.bump is None or diagnosis.bump.reason is Reason.NOTHING_LOST
-    if is_lossless or diagnosis.rollback or not diagnosis.acts or diagnosis.survivor not in run.reached:
+    if is_lossless or diagnosis.rollback:
+        return False
+    if not diagnosis.acts or diagnosis.survivor not in run.reached:
         return False
     if diagnosis.verdict is Verdict.RESTORE:
         is_fenced = set(diagnosis.members) <= set(diagnosis.others)
@@ -90,7 +93,8 @@ def _may_serve_old_keys(run: Run) -> bool:
 
 def _read_clusters(remote: Remote, facts: HostFacts) -> tuple[PatroniCluster, ...]:
     """Return the clusters in a member's data. The database is fetched only if a search on the host finds a trace."""
-    conf, data = facts.conf, facts.data
+    conf = facts.conf
+    data = facts.data
     search = harmless(search_command(conf.snap_dir, conf.wal_dir, SEGMENTS))
     if remote.run(search, seconds=300 + seconds_to_load(facts)).stdout.strip() == "no":
         return ()
@@ -99,7 +103,8 @@ def _read_clusters(remote: Remote, facts: HostFacts) -> tuple[PatroniCluster, ..
         received = f"{conf.snap_dir}/{data.log.snapshot_index:016x}.snap.db"
         database = database if remote.run(f"[ -f {shlex.quote(received)} ]", seconds=60).exit else received
     with fetched_store(remote, database) as store:
-        finder, applied = PatroniFinder(store.patroni), store.db.consistent_index or 0
+        finder = PatroniFinder(store.patroni)
+        applied = store.db.consistent_index or 0
     with wal_cache.segments(remote, conf.wal_dir, SEGMENTS) as (segments, _):
         LogReader(None).read(
             segments, lambda index, _, kind, body: None if kind else finder.add_entry(body, is_applied=index <= applied)
@@ -144,7 +149,9 @@ class PatroniKeys:
 
     def removal(self, etcd: EtcdMember) -> list[Change]:
         """Return the changes that make a stopped member delete the keys at its next start."""
-        facts, conf, recovery = etcd.surveyed, etcd.surveyed.conf, self._cluster.recovery
+        facts = etcd.surveyed
+        conf = etcd.surveyed.conf
+        recovery = self._cluster.recovery
         append, prediction = Append("", 0, 0, "", b""), None  # A plan only describes the changes.
         if self._run.changes:
             if (data := etcd.data).has_removal:

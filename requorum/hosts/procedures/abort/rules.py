@@ -204,20 +204,21 @@ def _leaves_members_alone(marker: Marker, reached: Sequence[HostFacts]) -> bool:
 def _check_empty_hosts_stopped(reached: Sequence[HostFacts], kept: Sequence[HostFacts]) -> list[Problem]:
     """Return the emptied and discarded hosts that could form another cluster while the survivor's pod restarts."""
     survivors = [facts.name for facts in reached if needs_restart_on_abort(facts)]
-    empty = [
-        f for f in reached if f not in kept or is_empty_host(f) or (f.machine.data_hidden and not f.api.is_healthy)
-    ]
-    return [
-        Problem(
-            "abort-empty-host-can-start",
-            facts.name,
+    if not survivors:
+        return []
+    problems = []
+    for facts in reached:
+        is_hidden = facts.machine.data_hidden and not facts.api.is_healthy
+        lacks_kept_data = facts not in kept or is_empty_host(facts) or is_hidden
+        if not lacks_kept_data or facts.name in survivors or stays_stopped(facts):
+            continue
+        summary = (
             "The host lacks the data that is kept, and its etcd can start. It would form another cluster while etcd on "
-            f"{', '.join(survivors)} restarts to get its liveness probe back.",
-            fence_advice(facts, "To continue", invocation.command("abort", adding=Decisions(fence=True))),
+            f"{', '.join(survivors)} restarts to get its liveness probe back."
         )
-        for facts in empty
-        if survivors and facts.name not in survivors and not stays_stopped(facts)
-    ]
+        remedy = fence_advice(facts, "To continue", invocation.command("abort", adding=Decisions(fence=True)))
+        problems.append(Problem("abort-empty-host-can-start", facts.name, summary, remedy))
+    return problems
 
 
 def _check_all_inspected(unreachable: Sequence[UnreachableHost], inventory: Inventory) -> list[Problem]:
@@ -362,7 +363,8 @@ def _check_members_in_inventory(
     lost = {m.id for m in known_members(kept) if is_declared_lost("", inventory, survey, m)}
     problems = []
     for line in marker.members:
-        member_id, urls = id_of(line), urls_of(line)
+        member_id = id_of(line)
+        urls = urls_of(line)
         if member_id in reached_ids | unstarted | lost or any(host_of(url) in known for url in urls):
             continue
         problems.append(
@@ -392,7 +394,8 @@ def _check_restorable(facts: HostFacts) -> list[Problem]:
                 f"{finish_advice()}\nOr roll back by hand, using the backups of recovery {facts.marker.recovery}.",
             )
         ]
-    stays_disabled = (facts.unit.fenced or facts.moved_aside) and not (baseline.fenced or baseline.starts)
+    is_disabled = facts.unit.fenced or facts.moved_aside
+    stays_disabled = is_disabled and not (baseline.fenced or baseline.starts)
     if stays_disabled and (obstacles := facts.advisor.abort_obstacles(facts)):
         return obstacles
     if facts.unit.masked and baseline.starts and not facts.processes:

@@ -49,13 +49,17 @@ def _check_copy_can_be_forced(run: Run) -> list[Problem]:
 
 
 def _decide(run: Run) -> tuple[Bump | None, DatabaseBump | Restore | None]:
-    diagnosis, reached = run.current_diagnosis, list(run.reached.values())
-    survivor, is_lost = run.reached.get(diagnosis.survivor), diagnosis.verdict is Verdict.LOST
+    """Return the decision, and the record that the marker keeps of a bump. Both are None unless a survivor is forced."""
+    diagnosis = run.current_diagnosis
+    reached = list(run.reached.values())
+    survivor = run.reached.get(diagnosis.survivor)
+    is_lost = diagnosis.verdict is Verdict.LOST
     if survivor is None or not diagnosis.acts or diagnosis.verdict is Verdict.RESTORE:
         return None, None
     if not is_lost and not survivor.forced_by_marker:
         return None, None
-    wanted, recorded = run.inventory.etcd.bump_revision, bump_of(survivor)
+    wanted = run.inventory.etcd.bump_revision
+    recorded = bump_of(survivor)
     is_kubernetes = uses_kubernetes(run.inventory, reached) or recorded is not None
     is_new_force = is_lost and unfinished_join_rollback(reached) is None
     if recorded is not None and is_bumped(survivor):
@@ -63,6 +67,7 @@ def _decide(run: Run) -> tuple[Bump | None, DatabaseBump | Restore | None]:
         if not is_new_force or survivor.data is None or survivor.data.is_only_voter:
             return Bump(recorded.bump), recorded
         recorded = None
+    # A survivor that an earlier run has forced is bumped only before it is verified, and if a bump is recorded or set.
     if not is_new_force and not (survivor.needs_verification and (recorded or wanted)):
         if survivor.marker is not None and survivor.marker.lossless:
             return decide_bump(None, is_kubernetes=is_kubernetes, tools={}, may_have_lost_writes=False), None
@@ -84,6 +89,7 @@ def _decide(run: Run) -> tuple[Bump | None, DatabaseBump | Restore | None]:
         behind=recorded.bump - MARGIN if recorded else _lag(survivor, reached),
         obstacles=check_room_for_bump(survivor),
     )
+    # The bump is written into the database if that is possible. Otherwise it takes a restore, with its own obstacles.
     if can_bump_in_database(survivor):
         decision = decide(tools={})
         record = DatabaseBump(survivor.cluster_id or 0, revision_of(survivor), decision.amount)
@@ -130,8 +136,10 @@ def may_lose_writes(inventory: Inventory, survey: Survey, survivor: str) -> bool
     """
     hosts = classify(inventory, survey)
     chosen = next((candidate for candidate in hosts.candidates if candidate.name == survivor), None)
+    if chosen is None:
+        return True
     # An interrupted forced start has hidden who the voters were. Removed members may have continued on their own.
-    if chosen is None or chosen.half_forced or hosts.lost_survivors or hosts.removed_by:
+    if chosen.half_forced or hosts.lost_survivors or hosts.removed_by:
         return True
     keeps_all = chosen.last_kept == chosen.last[1] and all(other.last <= chosen.last for other in hosts.candidates)
     has_unread_data = bool(describe_uninspected(hosts.reached, hosts.emptied, inventory, chosen.revision))

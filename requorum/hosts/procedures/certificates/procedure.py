@@ -275,7 +275,8 @@ class CertificateRepair(Repair):
             return []  # `_check_renewal` refuses a new renewal instead.
         reached = self.run.reached
         renewed = [name for name in self.find_optional(diagnosis) if name in _expiring_hosts(self.work)]
-        if diagnosis.verdict is Verdict.LOST or diagnosis.joiners or diagnosis.removals or is_alarmed(self.run):
+        changes_members = diagnosis.verdict is Verdict.LOST or diagnosis.joiners or diagnosis.removals
+        if changes_members or is_alarmed(self.run):
             return renewed  # It may fail again, and would then block the steps that end the outage.
         restarted = [name for name in renewed if rules.needs_restart(reached[name])]
         if diagnosis.to_start or diagnosis.missing:

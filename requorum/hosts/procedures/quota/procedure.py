@@ -51,13 +51,17 @@ from requorum.run.performance.procedure import PAUSE_WARNING
 from requorum.run.unknown import MissingFactError
 from requorum.run.verdict import Verdict
 
-_COMPACTED, _ORIGINAL = "compacted on ", "quota on "
-"""The beginnings of the keys in the marker's details."""
+# The keys and values of the details that the repairs record in the marker. A resumed run reads them.
+_COMPACTED = "compacted on "
+"""With a host's name, the key of its compact revision before the repair."""
+_ORIGINAL = "quota on "
+"""With a host's name, the key of its quota before the repair."""
 _CAUSE = "cause"
+"""The key of the state in which the repair began: "full", or one of the next two values."""
 _LEFTOVER = "leftover"
-"""The key and the value which say that the alarm had outlasted its cause when the repair began."""
+"""The alarm had outlasted its cause."""
 _NEARLY_FULL = "nearly-full"
-"""The value which says that no alarm was raised yet."""
+"""No alarm was raised yet."""
 _LEFTOVER_ALARM = "The NOSPACE alarm is still raised, although the database is well below its quota now"
 
 
@@ -74,8 +78,13 @@ class FreeSpace(Repair):
 
     def find(self) -> Collection[str]:
         """Return every member if one is out of space, because the alarm stops them all."""
-        is_full = any(map(is_out_of_space, self.run.reached.values()))
-        return [facts.name for facts in _possible_members(self.run)] if is_full or self._is_offered else ()
+        if self._has_alarm or self._is_offered:
+            return [facts.name for facts in _possible_members(self.run)]
+        return ()
+
+    @property
+    def _has_alarm(self) -> bool:
+        return any(map(is_out_of_space, self.run.reached.values()))
 
     @property
     def _is_offered(self) -> bool:
@@ -85,7 +94,7 @@ class FreeSpace(Repair):
     @property
     def is_early(self) -> bool:
         """The repair has begun before the alarm, and that is still not raised."""
-        return (_CAUSE, _NEARLY_FULL) in self.work.details and not any(map(is_out_of_space, self.run.reached.values()))
+        return (_CAUSE, _NEARLY_FULL) in self.work.details and not self._has_alarm
 
     def find_postponed(self, diagnosis: HostDiagnosis) -> Collection[str]:
         """Return every host if the repair is early and a member has failed since. No other may be taken away then."""
@@ -94,9 +103,11 @@ class FreeSpace(Repair):
 
     def findings(self) -> Iterator[Problem]:
         """Yield the alarm, unless an interrupted run has disarmed it."""
-        if self.find() and self.is_leftover(self.run):
+        if not self.find():
+            return
+        if self.is_leftover(self.run):
             yield Problem("alarm-nospace", "", f"{_LEFTOVER_ALARM}. etcd refuses every write until it is disarmed.")
-        elif self.find():
+        else:
             yield Problem(
                 "alarm-nospace", "", "The database has reached its quota (NOSPACE), so etcd refuses every write."
             )
@@ -104,8 +115,10 @@ class FreeSpace(Repair):
     def diagnose(self, diagnosis: HostDiagnosis) -> HostDiagnosis:
         """Add the repair, unless only data that is going to be replaced is out of space."""
         kept = rules.kept_members(diagnosis, self.run.reached)
-        is_needless = kept and not any(map(is_out_of_space, kept)) and not (self._recorded() or self._is_offered)
-        return diagnosis if is_needless else super().diagnose(diagnosis)
+        kept_have_space = bool(kept) and not any(map(is_out_of_space, kept))
+        if kept_have_space and not self._recorded() and not self._is_offered:
+            return diagnosis
+        return super().diagnose(diagnosis)
 
     def details(self) -> Mapping[str, str]:
         """Return the alarm's cause, and how far each database was compacted before the repair."""
@@ -181,8 +194,10 @@ class FreeSpace(Repair):
         """Refuse if the live data fills the quota or a disk. If it is not measured, the disks must hold the whole file."""
         diagnosis = super().conclude(diagnosis)
         source = self.run.reached.get(diagnosis.survivor)
-        if diagnosis.rollback or source is None or not self.members or self.only_disarms(self.run):
+        if diagnosis.rollback or source is None:
             return diagnosis
+        if not self.members or self.only_disarms(self.run):
+            return diagnosis  # No member is defragmented.
         tightest, quota = _smallest_quota(self.run)
         size = database_bytes(source)
         if size > quota // 2:
@@ -194,11 +209,10 @@ class FreeSpace(Repair):
                 )
             else:
                 diagnosis, size = diagnosis.refused(rules.check_live_data_fits(usage, tightest, quota)), usage.size
-        return diagnosis.refused(
-            problem
-            for name in self.members
-            for problem in rules.check_room_to_defragment(self.run.reached[name], size, is_survivor=name == source.name)
-        )
+        problems: list[Problem] = []
+        for name in self.members:
+            problems += rules.check_room_to_defragment(self.run.reached[name], size, is_survivor=name == source.name)
+        return diagnosis.refused(problems)
 
     def obstacles(self, diagnosis: HostDiagnosis) -> Iterable[Problem]:
         """Return a quota that is too small for a database that this run does not shrink."""
@@ -215,7 +229,10 @@ class FreeSpace(Repair):
     def select(cls, roles: Roles | Run) -> list[str]:
         """Return the members whose space is still to be freed. NOSPACE may have been disarmed with CORRUPT."""
         diagnosis = roles.diagnosis
-        if diagnosis is None or cls.name not in (repairs := {work.name for work in diagnosis.repairs}):
+        if diagnosis is None:
+            return []
+        repairs = {work.name for work in diagnosis.repairs}
+        if cls.name not in repairs:
             return []
         kept = rules.kept_members(diagnosis, roles.reached)
         is_early = any((_CAUSE, _NEARLY_FULL) in work.details for work in diagnosis.repairs)
@@ -284,7 +301,8 @@ class RaiseQuota(Repair):
 
     def is_past_no_return(self) -> bool:
         """Return whether a quota has been edited. The database may have outgrown the original one since."""
-        reached, original = self.run.reached, _numbers(self, _ORIGINAL)
+        reached = self.run.reached
+        original = _numbers(self, _ORIGINAL)
         return any(configured_quota(reached[name]) != quota for name, quota in original.items() if name in reached)
 
     @classmethod
@@ -376,8 +394,12 @@ def _have_room(members: Collection[HostFacts]) -> bool:
 
 def _numbers(repair: Repair, prefix: str) -> dict[str, int]:
     """Return the recorded details whose keys have a prefix, by the rest of their keys."""
-    details = (pair for work in repair._recorded() for pair in work.details)
-    return {key.removeprefix(prefix): int(text) for key, text in details if key.startswith(prefix) and text.isdecimal()}
+    numbers = {}
+    for work in repair._recorded():
+        for key, text in work.details:
+            if key.startswith(prefix) and text.isdecimal():
+                numbers[key.removeprefix(prefix)] = int(text)
+    return numbers
 
 
 def _smallest_quota(run: Run) -> tuple[HostFacts, int]:

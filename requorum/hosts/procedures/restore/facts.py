@@ -34,13 +34,18 @@ def compare_hosts(surveyor: Surveyor, survey: Survey, snapshot: Snapshot) -> Sur
     restored = None if snapshot.replayed else _read_restored(snapshot)  # A replay accounts for every entry itself.
 
     def read(facts: HostFacts) -> HostFacts:
-        data, status = facts.data, facts.api.status
-        if facts.api.is_healthy and status is not None and status.revision <= 1 and facts.live_data is None:
+        data = facts.data
+        status = facts.api.status
+        has_no_v3_writes = status is not None and status.revision <= 1
+        if facts.api.is_healthy and has_no_v3_writes and facts.live_data is None:
             return replace(facts, live_data=surveyor.data(facts))
         remote = surveyor.remotes[facts.name]
         if restored and not facts.api.is_healthy:
             facts = replace(facts, beyond_snapshot=_compare_keyless(restored, remote, facts))
-        if data is None or data.unwritten or (not snapshot.replayed and (data.error or data.db is None)):
+        if data is None or data.unwritten:
+            return facts
+        is_unreadable = data.error or data.db is None
+        if is_unreadable and not snapshot.replayed:
             return facts
         facts = replace(facts, has_v2_data=facts.enables_v2 and _has_v2_data(remote, facts))
         if snapshot.replayed or data.db is None or not 1 < data.db.revision <= snapshot.revision:

@@ -121,7 +121,8 @@ class _Fetcher:
     """Completes pending fetches, in one thread."""
 
     def __init__(self, run: Run, journal: Journal) -> None:
-        self._run, self._journal = run, journal
+        self._run = run
+        self._journal = journal
         self.ledger = _Ledger(journal.path)
         self.cancelled = threading.Event()
 
@@ -268,10 +269,12 @@ def _local_backup_bytes(run: Run) -> int:
 
 def check_fetch_space(run: Run) -> list[Problem]:
     """Return a problem if the control node has no room for the backups that this run will fetch."""
-    diagnosis, reached = run.current_diagnosis, run.reached
+    diagnosis = run.current_diagnosis
+    reached = run.reached
     if not run.inventory.backup.fetch or diagnosis.verdict is Verdict.RESTORE or diagnosis.survivor not in reached:
         return []
-    is_lost, earlier = diagnosis.verdict is Verdict.LOST, _earlier_archives(run)
+    is_lost = diagnosis.verdict is Verdict.LOST
+    earlier = _earlier_archives(run)
     paths = BackupPaths(run.inventory.backup.directory, run.recovery, None)
     needed = RESERVE + database_bytes(reached[diagnosis.survivor]) * (1 if is_lost else 2)  # the snapshots
     for host in (*run.hosts(Role.AFFECTED if is_lost else Role.NEW_MEMBERS), *diagnosis.to_start):
@@ -352,8 +355,14 @@ class BackgroundFetch:
             while not self._fetcher.cancelled.is_set():
                 is_ending, ledger = self._is_ending.is_set(), self._fetcher.ledger.refresh()
                 unfetched = ledger.list_unfetched(diagnosis.survivor if is_ending else "")
-                untried = (o for o in unfetched if o.copy not in self._tried and o.step not in ledger.failed_steps)
-                if (pending := next(untried, None)) and (has_quorum or ledger.is_writable or is_ending):
+                untried = (
+                    backup
+                    for backup in unfetched
+                    if backup.copy not in self._tried and backup.step not in ledger.failed_steps
+                )
+                pending = next(untried, None)
+                is_outage = not has_quorum and not ledger.is_writable
+                if pending and (is_ending or not is_outage):
                     self._fetch(pending)
                 elif is_ending:
                     return

@@ -45,7 +45,8 @@ class Learner:
     """
 
     def __init__(self, cluster: Cluster, etcd: EtcdMember) -> None:
-        self._cluster, self._etcd = cluster, etcd
+        self._cluster = cluster
+        self._etcd = etcd
         self._has_other_data = False
         self._revision = 0
         """The survivor's revision after a test write, which the learner has to reach; 0 before that write."""
@@ -68,7 +69,8 @@ class Learner:
 
         A follower may forward the request without its login. `--plan` cannot know the leader, and names the survivor.
         """
-        run, survivor = self._cluster.run, self._cluster.survivor
+        run = self._cluster.run
+        survivor = self._cluster.survivor
         if run.mode != "recovery" or not run.auth_enabled:
             return survivor.surveyed
         leader = survivor.status.leader
@@ -77,7 +79,8 @@ class Learner:
 
     def _obstacle(self) -> str:
         self._has_other_data = False
-        survivor, conf = self._cluster.survivor, self._etcd.surveyed.conf
+        survivor = self._cluster.survivor
+        conf = self._etcd.surveyed.conf
         listed = survivor.members.of(conf.peer_urls)
         if listed is None:
             return f"No member has the peer URL {', '.join(conf.peer_urls)}."
@@ -100,14 +103,16 @@ class Learner:
         return ""
 
     def _obstacle_in_responses(self, learner_id: int) -> str:
-        survivor, status = self._cluster.survivor, self._etcd.status
+        survivor = self._cluster.survivor
+        status = self._etcd.status
         if status.member_id != learner_id:
             return f"Member {status.member_id:x} responds on this host, instead of the learner {learner_id:x}."
         if status.errors:
             return f"The learner has an alarm: {', '.join(status.errors)}."
         if status.revision < self._revision:
             return f"The learner is at revision {status.revision}. The survivor is at {self._revision}."
-        count, expected = self._count_keys(self._etcd), self._count_keys(survivor)
+        count = self._count_keys(self._etcd)
+        expected = self._count_keys(survivor)
         if count != expected:
             self._has_other_data = True
             return f"The learner has {count} keys at revision {self._revision}. The survivor has {expected}."
@@ -216,7 +221,9 @@ def dropped_voter(cluster: Cluster) -> tuple[Member, EtcdMember]:
     - There are exactly two voters, and the other one is unhealthy.
     """
     survivor = cluster.survivor
-    force_marker, recovery_marker, voters = survivor.forced_by, survivor.marker, _voters(survivor)
+    force_marker = survivor.forced_by
+    recovery_marker = survivor.marker
+    voters = _voters(survivor)
     others = [m for m in voters if not set(m.peer_urls) & set(survivor.surveyed.conf.peer_urls)]
     if force_marker is None and not _was_only_voter(survivor):
         raise _refusal(survivor, f"no record of a forced start in {marker.FORCED_PATH}")

@@ -97,7 +97,10 @@ def begin_probe(cluster: Cluster) -> None:
     That check uses the oldest probe that is still running, or begins its own. So call this before each slow piece of work.
     """
     run = cluster.run
-    if run.changes and any(silence.relied_on for dialler in run.diallers.values() if (silence := dialler.silence)):
+    if not run.changes:
+        return
+    silences = (dialler.silence for dialler in run.diallers.values())
+    if any(silence and silence.relied_on for silence in silences):
         _begin_long_probe(run, cluster.reached)
 
 
@@ -114,7 +117,8 @@ def check_none_returned(cluster: Cluster) -> list[Problem]:
 
     A recovery goes on only after the whole wait without a response, counted from the survey's first dial.
     """
-    run, reached = cluster.run, cluster.reached
+    run = cluster.run
+    reached = cluster.reached
     run.defer_if_assumed()
     unreachable = _unreachable_hosts(run)
     if len(reached) == len(run.survey) and set(run.inventory.decisions.lost) <= set(run.survey):
@@ -144,21 +148,32 @@ def _find_signs_of_life(run: Run, unreachable: Sequence[EtcdHost], reached: Sequ
 
     if not run.changes:
         return _probe(run, reached, BRIEF_SECONDS, diallers)
-    wait_out(PROBE_SECONDS)
-    probes, oldest = run.resource(_LongProbes, lambda _: _LongProbes()), time.monotonic() - PROBE_SECONDS
-    if not any(began > oldest for began in probes):
+
+    # Use the oldest long probe that is still running, or begin one.
+    wait_out(leaving=PROBE_SECONDS)
+    probes = run.resource(_LongProbes, lambda _: _LongProbes())
+    oldest = time.monotonic() - PROBE_SECONDS
+    if not any(start > oldest for start in probes):
         _begin_long_probe(run, reached)
-    began = min(began for began in probes if began > oldest)
-    long = probes[began]
-    if wait([long], max(0.0, began + PROBE_SECONDS - BRIEF_SECONDS - time.monotonic())).done and long.result():
-        return long.result()
-    wait_out(BRIEF_SECONDS)
-    brief = _probe(run, reached, BRIEF_SECONDS, diallers)
-    wait_out(0)
-    so_far = (sign for at, probe in probes.items() if at <= began or probe.done() for sign in probe.result())
-    signs = list(dict.fromkeys((*so_far, *brief)))
+    began = min(start for start in probes if start > oldest)
+    long_probe = probes[began]
+    seconds_until_brief = max(0.0, began + PROBE_SECONDS - BRIEF_SECONDS - time.monotonic())
+    if wait([long_probe], seconds_until_brief).done and long_probe.result():
+        return long_probe.result()
+
+    wait_out(leaving=BRIEF_SECONDS)
+    brief_signs = _probe(run, reached, BRIEF_SECONDS, diallers)
+    wait_out(leaving=0)
+
+    signs = []
+    for start, probe in probes.items():
+        if start <= began or probe.done():  # A later probe is not waited for.
+            signs += probe.result()
+    signs += brief_signs
+    if signs:
+        return list(dict.fromkeys(signs))
     returned = (name for name, dialler in diallers.items() if dialler.has_returned)
-    return signs or [f"{name} has responded to SSH." for name in returned if not _has_no_member(name, run.surveyor)]
+    return [f"{name} has responded to SSH." for name in returned if not _has_no_member(name, run.surveyor)]
 
 
 def check_quorum_still_lost(cluster: Cluster, *signs: str) -> list[Problem]:
@@ -233,7 +248,8 @@ def check_unreachable_stopped(cluster: Cluster) -> list[Problem]:
     Call this once those hosts are no longer members. etcd's ports are probed from the control node and from the survivor,
     because SSH may be the only thing that is broken there. Raises RemoteError if the survivor cannot be reached.
     """
-    run, survivor = cluster.run, cluster.survivor
+    run = cluster.run
+    survivor = cluster.survivor
     hosts_by_url = likely_urls(survivor.surveyed, run.inventory, run.survey)
     open_ports = _run_concurrently(_port_probes(list(hosts_by_url), [survivor.surveyed], run))
     first_by_url = {port.url: port for port in reversed(open_ports)}
@@ -293,7 +309,8 @@ def _survey_again(run: Run) -> Survey:
 
 
 def _lock(run: Run, facts: HostFacts) -> None:
-    holder, advice = f"a lock held by {facts.lock.description}", "Wait until that run has ended, then rerun."
+    holder = f"a lock held by {facts.lock.description}"
+    advice = "Wait until that run has ended, then rerun."
     if not facts.lock.alive:
         try:
             return locks.lock_hosts(run, {facts.name: facts})
@@ -385,7 +402,8 @@ def compare_stale_member(cluster: Cluster, old: EtcdMember) -> str:
 
     The removed member's last state is compared with the survivor's state at the lower of the two revisions.
     """
-    survivor, data = cluster.survivor, old.surveyed.data
+    survivor = cluster.survivor
+    data = old.surveyed.data
     set_aside = "Its data is kept in a separate directory."
     if is_freshly_bootstrapped(old.surveyed):
         return "The removed member contains no data. Its data directory was emptied, and etcd then started by itself."
@@ -412,8 +430,10 @@ def compare_stale_member(cluster: Cluster, old: EtcdMember) -> str:
 
 def _count_differences(cluster: Cluster, old: EtcdMember, db: Db, revision: int) -> Counter[str]:
     """Count the keys that differ from the survivor's at a revision, by where they exist: `old`, `survivor` or `both`."""
-    remotes, survivor = cluster.run.remotes, cluster.survivor.surveyed
-    remote, path = remotes[survivor.name], f"{old.surveyed.conf.snap_dir}/db"
+    remotes = cluster.run.remotes
+    survivor = cluster.survivor.surveyed
+    remote = remotes[survivor.name]
+    path = f"{old.surveyed.conf.snap_dir}/db"
     file = DatabaseFile(remotes[old.name], old.surveyed, path, db, str(cluster.backup.sandbox))
     require_revision(remote, revision)  # before anything is fetched
     if revision == db.revision and has_same_hash(remote, survivor, file):

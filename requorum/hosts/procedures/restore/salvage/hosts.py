@@ -83,7 +83,11 @@ class HostProvider:
 
 
 def _member_of(facts: HostFacts) -> Member:
-    status, data = facts.api.status, facts.data
+    status = facts.api.status
+    data = facts.data
+    has_crashed = False
+    if data is not None and data.is_damaged and not data.error:
+        has_crashed = not (data.crash and data.crash.is_predicted)
     return Member(
         facts.name,
         is_serving=facts.api.linear,
@@ -92,10 +96,7 @@ def _member_of(facts: HostFacts) -> Member:
         is_restored=facts.restored_by is not None,
         is_forced=facts.forced_by is not None,
         cluster_version=data.db.cluster_version if data and data.db else "",
-        has_crashed=data is not None
-        and data.is_damaged
-        and not data.error
-        and not (data.crash and data.crash.is_predicted),
+        has_crashed=has_crashed,
     )
 
 
@@ -118,7 +119,8 @@ class _HostBases(Bases):
         super().__init__(provider.cleanup)
         self._shared = _find_shared_bases(provider.hosts, left_out)
         self._inventory, self._remotes, self._hosts = provider.inventory, provider.remotes, provider.hosts
-        self._runs, self._has_asked_bucket = provider.runs, False
+        self._runs = provider.runs
+        self._has_asked_bucket = False
         self._files: dict[Base, Path] = {}
 
     @cached_property
@@ -259,7 +261,8 @@ class _HostWals(Wals):
     def __init__(self, provider: HostProvider, given_ids: frozenset[int]) -> None:
         super().__init__(provider.members, provider.preferred)
         self._remotes, self._hosts, self._cleanup = provider.remotes, provider.hosts, provider.cleanup
-        self._backups, self._given_ids = str(provider.inventory.backup.directory), given_ids
+        self._backups = str(provider.inventory.backup.directory)
+        self._given_ids = given_ids
 
     def _is_in_member_directory(self, wal: Wal) -> bool:
         """Return whether a WAL is in its member's data or WAL directory, where a recovery puts what it moves aside."""
@@ -306,7 +309,8 @@ class _HostWals(Wals):
         return sorted(wals, key=lambda wal: (wal.is_current, wal.modified), reverse=True)[: _OLD_COPIES + 1]
 
     def _open(self, wal: Wal, count: int) -> Sequence[tuple[str, Content]]:
-        remote, size = self._remotes[wal.member.name], (count - 1) * wal_cache.SEGMENT_BYTES
+        remote = self._remotes[wal.member.name]
+        size = (count - 1) * wal_cache.SEGMENT_BYTES
         asked = count + (count == len(wal.segments))  # etcd may have begun another segment since they were listed
         try:
             copy = wal_cache.segments(remote, wal.path, asked, size, is_private=True)

@@ -32,28 +32,33 @@ class SalvageProcedure(RestoreProcedure):
 
     def give_own_verdict(self, ordinary: Callable[[], HostDiagnosis]) -> HostDiagnosis:
         """Resume or begin a replay, if one is asked for or nothing else can help."""
-        run, reached = self.run, list(self.run.reached.values())
+        run = self.run
+        reached = list(self.run.reached.values())
         given, problems = self._source.result() if self._source else (None, ())
         if problems or run.mode == "abort" or not bundle.has_steps(bundle.SALVAGE_STEPS):
             return super().give_own_verdict(ordinary)
-        revision, unfinished = run.request.to_revision, find_resumable(reached)
-        if given and not revision:
+        revision = run.request.to_revision
+        unfinished = find_resumable(reached)
+        if given and not revision:  # --restore alone is an ordinary restore.
             diagnosis = super().give_own_verdict(ordinary)
             return diagnosis if unfinished else self._with_later_writes(diagnosis)
         asked = Replayed(revision, run.request.restore, given.sha256 if given else "")
-        if unfinished and run.mode != "checks" and (revision or unfinished.restore.replayed):
+        is_check = run.mode == "checks"
+        if unfinished and not is_check and (revision or unfinished.restore.replayed):
             resumed = self._resume(unfinished, asked)
             if resumed is not None:
                 return resumed
         if revision:
             return self._repeat(asked) or self._begin(ordinary, asked, given)
+
+        # No option asks for a replay. The ordinary diagnosis shows whether a salvage is needed.
         diagnosis = ordinary()
-        if not unfinished and run.mode != "checks" and salvage.is_chosen(diagnosis, run.inventory):
+        if not unfinished and not is_check and salvage.is_chosen(diagnosis, run.inventory):
             return self._begin(ordinary, asked, None)
         if unfinished or not salvage.needs_salvage(diagnosis, reached):
             return diagnosis
         is_automatic = not salvage.may_have_data_elsewhere(run.inventory, reached)
-        if run.mode == "checks" or not is_automatic:
+        if is_check or not is_automatic:
             diagnosis = salvage.with_offer(diagnosis, salvage.describe_offer(is_automatic=is_automatic))
             return diagnosis.with_plan(RestorePlan(has_salvage_command=True))
         return self._begin(ordinary, asked, None)
@@ -88,7 +93,8 @@ class SalvageProcedure(RestoreProcedure):
 
     def _resume(self, unfinished: RestoredCluster, asked: Replayed) -> HostDiagnosis | None:
         """Continue with the file that the hosts have. Return None if the steps of a recovery have to finish instead."""
-        run, restore = self.run, unfinished.restore
+        run = self.run
+        restore = unfinished.restore
         if asked.to_revision and not asked.is_same_request(restore.replayed):
             return refusal(rules.other_request_problem(unfinished))
         if unfinished.needs_recovery:
@@ -165,7 +171,8 @@ class SalvageProcedure(RestoreProcedure):
             yield salvage.describe_repeat(rebuilt_at, max(revisions, default=0))
 
     def _describe_origin(self, restore: Restore) -> Iterator[Item]:
-        snapshot, replayed = self.run.current_diagnosis.snapshot, restore.replayed
+        snapshot = self.run.current_diagnosis.snapshot
+        replayed = restore.replayed
         if snapshot is None or replayed is None:
             yield from super()._describe_origin(restore)
             if snapshot and snapshot.later_wal:
@@ -192,7 +199,8 @@ class SalvageProcedure(RestoreProcedure):
             yield from super().results()
 
     def heading(self) -> str:
-        restore, cluster = self._restore, self.run.inventory.cluster
+        restore = self._restore
+        cluster = self.run.inventory.cluster
         if not (restore and restore.replayed) or self.run.current_diagnosis.verdict is not Verdict.RESTORE:
             return super().heading()
         verb = "rescue" if restore.replayed.rescued else "rebuild" if restore.replayed.to_revision else "salvage"
@@ -202,8 +210,10 @@ class SalvageProcedure(RestoreProcedure):
     def snapshot_hash(self) -> str:
         """For a replay, a hash of what it is made from. The file's own differs from run to run."""
         restore = self._restore
-        if restore and (made := restore.replayed) and (made.wal or made.rescued or made.keys_hash):
-            return made.digest(restore.revision)
+        if restore and restore.replayed:
+            replayed = restore.replayed
+            if replayed.wal or replayed.rescued or replayed.keys_hash:
+                return replayed.digest(restore.revision)
         return super().snapshot_hash
 
     def placeholders(self) -> Iterator[tuple[str, str]]:

@@ -108,7 +108,8 @@ class Replayer:
 
     def fetch(self, restore: Restore) -> Snapshot | None:
         """Return the snapshot of an unfinished restore from any host that still has it intact."""
-        run, path = self._run, upload_path(self._run.inventory.backup.directory, restore.snapshot)
+        run = self._run
+        path = upload_path(self._run.inventory.backup.directory, restore.snapshot)
         if self._state != restore.snapshot:
             self._reset(restore.snapshot)
             for host in run.reached:
@@ -165,7 +166,9 @@ class Replayer:
 
     def _reset(self, state: object) -> None:
         self.close()
-        self._state, self._result, self._pending = state, None, None
+        self._state = state
+        self._result = None
+        self._pending = None
 
     def _open_sources(
         self, given: Snapshot | None, without: Collection[str] = (), inventory: Inventory | None = None
@@ -180,7 +183,9 @@ class Replayer:
         return sources
 
     def _predict(self, chosen: Replay, asked: Replayed, highest_revision: int) -> Snapshot:
-        run, base, losses = self._run, chosen.base, tuple(chosen.losses)
+        run = self._run
+        base = chosen.base
+        losses = tuple(chosen.losses)
         data = run.reached[chosen.host].on_disk if chosen.host in run.reached else None
         members = base.member_ids if base else {member.id for member in (data.members if data else ())}
         if chosen.rescue:
@@ -221,7 +226,9 @@ class Replayer:
 
     def _replay(self, chosen: Replay, wrote: str) -> Snapshot:
         """Replay on the first host that has room. The base's own host comes first, because it needs no upload."""
-        run, directory, errors = self._run, self._run.inventory.backup.directory, []
+        run = self._run
+        directory = self._run.inventory.backup.directory
+        errors = []
         first = (chosen.base and chosen.base.origin_host) or chosen.host
         with ExitStack() as on_error:  # the temporary directory explains an OSError as a full disk
             into = on_error.enter_context(temp_directory())

@@ -64,12 +64,15 @@ def find_left_out(diagnosis: HostDiagnosis, reached: Sequence[HostFacts]) -> tup
 
 def may_have_data_elsewhere(inventory: Inventory, reached: Sequence[HostFacts]) -> bool:
     """Return whether mounting a disk or putting a directory back may make a salvage unnecessary."""
-    return any(
-        facts.machine.data_hidden
-        or (is_empty_host(facts) and (facts.machine.nearby_data or facts.machine.nearby_search_timed_out))
-        for facts in reached
-        if not inventory.consent.gives_up_unreadable(facts.name)
-    )
+    for facts in reached:
+        if inventory.consent.gives_up_unreadable(facts.name):
+            continue
+        machine = facts.machine
+        if machine.data_hidden:
+            return True
+        if is_empty_host(facts) and (machine.nearby_data or machine.nearby_search_timed_out):
+            return True
+    return False
 
 
 def describe_offer(*, is_automatic: bool) -> str:
