@@ -181,7 +181,11 @@ def mode_of(config: pytest.Config, where: Literal["runbook", "checks"]) -> Mode:
     mode = cast(Mode, MODE_FLAGS[chosen[0]] if chosen else "recovery")
     if option.restore is not None and not option.restore.strip() and mode != "abort":
         raise usage_error("--restore is empty.", "Give a snapshot file, HOST:PATH or a backup directory.")
-    dry_run = "--collect-only" if option.collectonly else chosen[0] if mode in ("plan", "preconditions") else ""
+    dry_run = ""  # The flag that makes this run change nothing.
+    if option.collectonly:
+        dry_run = "--collect-only"
+    elif mode in ("plan", "preconditions"):
+        dry_run = chosen[0]
     if option.plan_file is not None and (chosen or dry_run):
         other = dry_run or chosen[0]
         shown = invocation.name(mode) if other in ("--plan", "--abort") else other

@@ -108,14 +108,19 @@ def function_of(step: str) -> str:
 
 
 def outline_of(report: Report) -> RunOutline:
-    run, verdict = report.run, report.verdicts[0] if report.verdicts else None
-    final = {name for name, meaning in MEANINGS.items() if meaning.changes_members}
-    final |= {name for repair in report.repairs for name in repair.no_return_steps}
+    run = report.run
+    verdict = report.verdicts[0] if report.verdicts else None
     states = tuple(sorted(_states(report), key=lambda change: change.at))
-    crossings = [crossing for step in report.steps if (crossing := _crossing(step, final))]
+
+    # The point of no return is the earliest crossing that is known to have passed, or else the earliest of any kind.
+    irreversible = {name for name, meaning in MEANINGS.items() if meaning.changes_members}
+    irreversible |= {name for repair in report.repairs for name in repair.no_return_steps}
+    crossings = [crossing for step in report.steps if (crossing := _crossing(step, irreversible))]
     crossings = sorted([*crossings, *_certificate_crossings(report, states)])
     passed = [crossing for crossing in crossings if crossing[1] == "passed"]
     at, no_return, step_name = next(iter(passed or crossings), _NO_CROSSING)
+
+    # Each verified write, with the time at which its step began to act. Every write after the first ends a relapse.
     writes = sorted(
         (event.at, step.changes[0].began if step.changes else step.began)
         for step in report.steps

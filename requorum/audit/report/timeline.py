@@ -160,15 +160,8 @@ def timeline_of(report: Report, recovery: Recovery, period: LossPeriod | None = 
     axis = Axis([*_activity(runs, recovery), *((_unix(at), _unix(at)) for at in missing)])
     members = dict.fromkeys(change.host for run in runs for change in run.states)
     actions = [action for run in runs for action in run.actions]
-    lanes = [
-        _lane(
-            axis,
-            "Cluster",
-            "",
-            _writes(axis, runs, recovery),
-            [action for action in actions if action.host not in members],
-        )
-    ]
+    cluster_actions = [action for action in actions if action.host not in members]
+    lanes = [_lane(axis, "Cluster", "", _writes(axis, runs, recovery), cluster_actions)]
     if period is not None:
         role = f"{clock(period.since)} to {clock(period.until)}" if period.until else f"after {clock(period.since)}"
         lanes.append(_lane(axis, "Data loss", role, [_bar(axis, "missing", STATES["missing"], *missing)], []))
@@ -184,7 +177,8 @@ def timeline_of(report: Report, recovery: Recovery, period: LossPeriod | None = 
         if stretch.is_cut
     )
     used = {bar.kind for lane in lanes for bar in lane.states}
-    bars = bars if len(recovery.runs) > 1 else ()
+    if len(recovery.runs) <= 1:
+        bars = ()  # The runs are marked only if there are several.
     return Timeline(
         lanes=tuple(lanes),
         runs=bars,

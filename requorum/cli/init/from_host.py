@@ -168,7 +168,8 @@ def _unreadable_error(error: RemoteError) -> MemberListError:
 
 def find_members(facts: HostFacts) -> Membership:
     """Return the members from etcd's API, else from its data, else from `initial-cluster`. Raises MemberListError."""
-    conf, notes = facts.conf, []
+    conf = facts.conf
+    notes = []
     setting = conf.spell("initial-cluster")
     initial = [
         Peer(name, _hosts(tuple(url for other, url in conf.initial_cluster if other == name)))
@@ -201,18 +202,16 @@ def find_members(facts: HostFacts) -> Membership:
     ]
     peers = _distinct([*peers, *removed])
     if not any(peer.is_source for peer in peers):
-        own = Peer(conf.name, _hosts(conf.peer_urls), _hosts(conf.client_urls), is_source=True)
-        same = [p for p in peers if _is_same(p, own)] or [p for p in peers if p.name == own.name]
-        own = replace(same[0], client_hosts=own.client_hosts, is_source=True) if same else own
-        peers = [own if peer in same[:1] else peer for peer in peers] if same else [*peers, own]
+        peers = _with_source(peers, Peer(conf.name, _hosts(conf.peer_urls), _hosts(conf.client_urls), is_source=True))
     # A member that first started with etcd's defaults stays listed at localhost, which does not identify its host.
     advertised = tuple(filter(_is_usable, _hosts(conf.peer_urls)))
     for index, peer in enumerate(peers):
         if peer.is_source and advertised and set(peer.peer_hosts) <= set(THIS_MACHINE):
             peers[index] = replace(peer, peer_hosts=advertised)
-    peers = [
-        replace(p, name=p.name or next((named.name for named in initial if _is_same(named, p)), "")) for p in peers
-    ]
+    for index, peer in enumerate(peers):
+        if not peer.name:
+            initial_names = (named.name for named in initial if _is_same(named, peer))
+            peers[index] = replace(peer, name=next(initial_names, ""))
     # The member list may have an outdated name or peer URL for this host, so its settings count too.
     known = [*peers, Peer(conf.name, _hosts(conf.peer_urls))]
     unlisted = [peer for peer in initial if not any(_is_same(peer, p) or peer.name == p.name for p in known)]
@@ -230,6 +229,15 @@ def find_members(facts: HostFacts) -> Membership:
     peers = [replace(p, peer_hosts=resolve(p.peer_hosts), client_hosts=resolve(p.client_hosts)) for p in peers]
     unlisted = [replace(peer, peer_hosts=resolve(peer.peer_hosts)) for peer in unlisted]
     return Membership(_in_order(peers), source, tuple(notes), tuple(unlisted), comments, is_serving(facts.api))
+
+
+def _with_source(peers: list[Peer], own: Peer) -> list[Peer]:
+    """Mark the peer that has the source's address, or else its name. Add the source if there is no such peer."""
+    matches = [peer for peer in peers if _is_same(peer, own)] or [peer for peer in peers if peer.name == own.name]
+    if not matches:
+        return [*peers, own]
+    source = replace(matches[0], client_hosts=own.client_hosts, is_source=True)
+    return [source if peer == matches[0] else peer for peer in peers]
 
 
 def _has_user_data(facts: HostFacts) -> bool:

@@ -216,6 +216,9 @@ class Roles:
         marked = set(self.rollback_plan.hosts)
         bump = diagnosis.plan(BumpPlan).record
         bumped = {name for name in survivor if is_bump_pending(reached.get(name), bump)}
+        moved = {
+            name for name, facts in reached.items() if facts.move and (facts.move.settings or facts.move.certificates)
+        }
         return {
             Role.CONTROL_NODE: {CONTROL_NODE},
             Role.ANSIBLE: {CONTROL_NODE} if self.inventory.ansible_inventory else set(),
@@ -246,7 +249,7 @@ class Roles:
             Role.RESTORED: restored,
             Role.INCOMING: restored | set(diagnosis.joiners),
             Role.PREPARED_LATE: self._prepared_late() - ordered,
-            Role.MOVED: final & {n for n, f in reached.items() if f.move and (f.move.settings or f.move.certificates)},
+            Role.MOVED: final & moved,
             Role.NEEDS_CERTIFICATES: {order.host for order in self.orders if not order.is_renewal},
             Role.HAS_CERTIFICATE_REQUESTS: ordered | {name for name, facts in reached.items() if facts.issuing.there},
             Role.CA_HOSTS: {name for name, facts in reached.items() if facts.ca.has_key} - affected,

@@ -75,7 +75,8 @@ def plan_rollback(
     discarded = find_discarded_before_abort(inventory, survey)
     kept = [facts for facts in reached if facts.name not in discarded]
     restarts = not is_down and any(facts.api.is_healthy for facts in kept)
-    left += [] if restarts else _describe_skipped_restarts([*marked, *clients])
+    if not restarts:
+        left += _describe_skipped_restarts([*marked, *clients])
 
     problems = [
         *find_blockers(reached, inventory),
@@ -83,6 +84,7 @@ def plan_rollback(
         *_check_empty_hosts_stopped(reached, kept),
         *duplicate_machines(clients, reached, inventory.all_names),
     ]
+    # The markers of one recovery differ in each host's baseline. Without it, each is checked once.
     distinct_markers = {replace(marker, found=None) for marker in markers.values()}
     for marker in sorted(distinct_markers, key=lambda marker: marker.recovery):
         doubts = check_membership(marker, inventory, survey)
