@@ -37,7 +37,12 @@ def run(etcds, tmp_path):
     """Start etcd with a command, fence and stop it with another, and run a check. No other process is visible."""
     programs = max(etcds, key=lambda etcd: etcd.version).folder
     data = tmp_path / "data"
-    variables = {"etcd_launcher": "commands", "etcd_data_dir": str(data), "etcd_fence": f"{data}/proxy"}
+    variables = {
+        "etcd_launcher": "yes",
+        "etcd_operators_commands": "yes",
+        "etcd_data_dir": str(data),
+        "etcd_fence": f"{data}/proxy",
+    }
 
     variables["etcd_wal_dir"] = f"{data}/member/wal"
     variables["etcd_log_files"] = "/var/log/requorum-start.log"
@@ -143,7 +148,12 @@ def test_an_unknown_program_that_serves_the_data_is_left_running(etcds, tmp_path
     (tmp_path / "all").write_text("""ip link set lo up
 for directory in /run /var/log /var/lib; do mount -t tmpfs none $directory || exit; done
 ! bash start && [ ! -e /run/stopped ] && [ ! -e /run/requorum-barrier ]""")
-    variables = {"etcd_launcher": "commands", "etcd_data_dir": str(data), "etcd_fence": f"{data}/proxy"}
+    variables = {
+        "etcd_launcher": "yes",
+        "etcd_operators_commands": "yes",
+        "etcd_data_dir": str(data),
+        "etcd_fence": f"{data}/proxy",
+    }
     variables["etcd_wal_dir"] = f"{data}/member/wal"
     result = LocalShell(alone=True, variables=variables).run(f"cd {tmp_path} && unshare --net bash all; exit")
     assert result.exit == 0, result.stderr

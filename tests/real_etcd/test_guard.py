@@ -68,7 +68,12 @@ def run(etcds, tmp_path):
         (tmp_path / "all").write_text(f"{SETUP}PATH={programs}:$PATH\n{script}")
         variables = dict(VARIABLES)
         if is_known:
-            variables |= {"etcd_launcher": "commands", "etcd_data_dir": "/run/data", "etcd_fence": "/run/data/proxy"}
+            variables |= {
+                "etcd_launcher": "yes",
+                "etcd_operators_commands": "yes",
+                "etcd_data_dir": "/run/data",
+                "etcd_fence": "/run/data/proxy",
+            }
             variables |= {"etcd_wal_dir": "/run/data/member/wal", "etcd_log_files": "/var/log/requorum-start.log"}
         shell = LocalShell(alone=True, variables=variables)
         result = shell.run(f"cd {tmp_path} && unshare --net bash all; exit", seconds=120)

@@ -132,7 +132,7 @@ run_detached() {
     local code=$1 definitions
     local names=(
         etcd_{client_addresses,peer_addresses,comm,data_dir,directory,fence}
-        etcd_{image,launcher,neighbours,ports,unit}
+        etcd_{image,launcher,neighbours,operators_commands,ports,unit}
         barrier barrier_owner stopped_note
     )
     definitions=$(
@@ -140,7 +140,7 @@ run_detached() {
         declare -f
     )
     # With these values, the code gets a systemd scope if possible, and etcd's unit is left alone.
-    etcd_unit='' etcd_launcher=commands run_start_command "$definitions; $code" /dev/null
+    etcd_unit='' etcd_operators_commands=yes run_start_command "$definitions; $code" /dev/null
 }
 
 claim_barrier() {

@@ -29,7 +29,7 @@ LAUNCH = (
 
 
 def _functions() -> str:
-    variables = f"guard={GUARD} lock={lock.PATH} marker={marker.PATH} etcd_launcher=commands"
+    variables = f"guard={GUARD} lock={lock.PATH} marker={marker.PATH} etcd_launcher=yes etcd_operators_commands=yes"
     return f"{LAUNCH}{variables}\n{shell_script('hosts/changes/guard.sh')}"
 
 

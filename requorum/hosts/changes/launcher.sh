@@ -4,8 +4,8 @@
 #
 # This needs `is_own_etcd`, `asked_for`, `etcd_lives`, `has_open` and `close_stalled`.
 
-# These come from facts/preamble.py. The launcher is `commands` if no supervisor is known.
-: "${etcd_launcher=}" "${etcd_unit=}" "${etcd_directory=}" "${etcd_data_dir=}"
+# These come from launchers/facts/preamble.py. The first is set if no supervisor is known.
+: "${etcd_operators_commands=}" "${etcd_unit=}" "${etcd_directory=}" "${etcd_data_dir=}"
 
 # This file exists from a completed stop until the next start or boot.
 stopped_note=/run/requorum-stopped
@@ -40,7 +40,7 @@ run_start_command() {
         systemctl reset-failed "$etcd_unit" 2> /dev/null
     fi
     # systemd may end every process of an SSH session with it.
-    if [ "$etcd_launcher" = commands ] && systemd-run --scope --quiet true 2> /dev/null; then
+    if [ -n "$etcd_operators_commands" ] && systemd-run --scope --quiet true 2> /dev/null; then
         scope=(systemd-run --scope --quiet)
     fi
     (umask 077 && : >> "$output_file") || return 1
@@ -160,7 +160,7 @@ is_exiting() {
     # An etcd that has other data is never signalled.
     holds_database "$process" || return 1
     # A known supervisor's stop command is trusted, and so is this script's own SIGTERM.
-    [[ $etcd_launcher != commands || -n ${terminated[$process]} ]] && return 0
+    [[ -z $etcd_operators_commands || -n ${terminated[$process]} ]] && return 0
     # The operator's command may be wrong, so its effect must show. etcd closes its client ports
     # first, and may then wait for a lost peer.
     (($(count_listeners "$process") < ${listeners[$process]}))
@@ -171,7 +171,7 @@ is_exiting() {
 is_left_behind() {
     local process=$1 parent=$2 stop_pid=$3
     # If etcd still has its parent, the operator's command has not even ended that script.
-    [[ $etcd_launcher == commands && $parent == "${parents[$process]}" ]] && return 1
+    [[ -n $etcd_operators_commands && $parent == "${parents[$process]}" ]] && return 1
     # A stop command that is still running may yet reach etcd.
     kill -0 "$stop_pid" 2> /dev/null && return 1
     # An etcd that has other data is never signalled.

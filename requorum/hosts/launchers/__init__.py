@@ -1,4 +1,4 @@
 """How a host runs etcd: recognize its launcher, read its settings, and stop, fence and start it.
 
-No other folder compares the kind of a launcher or a runtime. Other code asks `HostFacts.advisor` how it behaves.
+Only its own file in `kinds` knows a launcher. Other folders ask `HostFacts.advisor` how the runtime behaves.
 """

@@ -29,6 +29,7 @@ from requorum.etcd.storage.data_dir import FENCE_NAME
 from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.facts.member_process import process_with_detached_files
 from requorum.hosts.launchers.facts.observed import Launcher, launcher_of
+from requorum.hosts.launchers.kinds.registry import kind_of
 
 Edit = Mapping[str, str | None]
 """The new value of each setting, or None to remove it."""
@@ -254,14 +255,10 @@ def _describe_inventory_entry(edit: Edit) -> str:
 
 def _stop_and_reload_command(facts: HostFacts, launcher: Launcher) -> str:
     """Return the command that stops etcd, and makes the launcher read its definition again."""
-    if launcher.kind != "supervisord":
-        return _chain("systemctl daemon-reload" if launcher.unit else "", launcher.stop)
-    control, _, program = launcher.stop.rpartition(" stop ")
-    group = program.strip("'").partition(":")[0]
-    reload = _chain(f"{control} update {quote(group)}", launcher.stop)
-    if facts.unit.fenced:
+    kind = kind_of(launcher)
+    reload = kind.stop_and_reload_command(launcher)
+    if facts.unit.fenced or not kind.starts_on_reload:
         return reload
-    # supervisord starts a program whose definition has changed.
     directory = quote(facts.conf.data_dir)
     fence = f"{directory}/{FENCE_NAME}"
     owner = quote(facts.advisor.owner(facts) or "root")

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import ast
+import inspect
 import re
 import sys
 from collections.abc import Iterator
@@ -13,6 +14,8 @@ from importlib.util import resolve_name
 from pathlib import Path
 
 import pytest
+
+from requorum.hosts.launchers.kinds.registry import list_kinds
 
 pytestmark = pytest.mark.slow
 
@@ -27,6 +30,7 @@ PURE = (
     "hosts/diagnosis",
     "hosts/launchers/facts",
     "hosts/launchers/containers",
+    "hosts/launchers/kinds",
     "hosts/launchers/runtimes",
     "hosts/operations",
 )
@@ -149,7 +153,7 @@ def test_the_files_of_the_plugin_have_no_import_cycle() -> None:
 
 
 def test_the_facts_of_hosts_have_no_import_cycle() -> None:
-    assert find_import_cycle(PROJECT, files("requorum/hosts/facts", "requorum/hosts/launchers/facts")) == []
+    assert find_import_cycle(PROJECT, files("requorum/hosts/facts", "requorum/hosts/launchers")) == []
 
 
 def test_only_the_register_names_a_deployment_in_the_core() -> None:
@@ -174,6 +178,25 @@ def test_every_shell_script_that_is_named_exists() -> None:
     assert [name for name in named if not (PROJECT / "requorum" / name).is_file()] == []
 
 
+def test_no_module_of_hosts_loads_a_shell_script_from_a_higher_layer() -> None:
+    """import-linter does not see these."""
+    contract = (PROJECT / "pyproject.toml").read_text().partition('containers = ["requorum.hosts"]')[2]
+    depths = {}
+    for depth, layer in enumerate(re.findall(r'(?m)^ +"(.+)",$', contract.partition("\n]")[0])):
+        for package in layer.split(" | "):
+            depths[f"hosts/{package.replace('.', '/')}"] = depth
+
+    def find_layer(path: str) -> str:
+        return next(layer for layer in depths if path.startswith((f"{layer}/", f"{layer}.py")))
+
+    loads = set()
+    for path in files("requorum/hosts"):
+        for script in re.findall(r"""["'](hosts/[\w/]+\.sh)["']""", path.read_text("utf-8")):
+            loads.add((find_layer(str(path.relative_to(PROJECT / "requorum"))), find_layer(script)))
+    assert ("hosts/launchers/scripts", "hosts/changes") in loads
+    assert [(user, owner) for user, owner in loads if user != owner and depths[owner] <= depths[user]] == []
+
+
 def test_nothing_imports_from_a_module_of_tests() -> None:
     """A shared helper has a module of its own, so that a file of tests can be changed or removed by itself."""
     test_import = re.compile(r"(from|import) tests[\w.]*\.test_|from tests[\w.]* import (\([^)]*|.*)\btest_")
@@ -185,11 +208,54 @@ def test_every_package_says_what_belongs_there() -> None:
         assert ast.get_docstring(nodes(directory / "__init__.py")[0]), directory
 
 
-def test_only_the_folder_of_launchers_compares_their_kind() -> None:
-    comparison = re.compile(r"launcher\w*(\(.*\))?\.kind\b|\$(etcd_launcher\W{0,2} ([!=]+|in) )|[\"']supervisord[\"']")
+KINDS = {kind.name: Path(inspect.getfile(type(kind))) for kind in list_kinds()}
+DAEMONS = {kind.daemon: KINDS[kind.name] for kind in list_kinds() if kind.daemon}
+KIND_QUESTION = re.compile(
+    r"launcher\w*(\(.*\))?\.kind\b|kind_of\(.*\)\.name|isinstance\(kind_of|\$\{?etcd_launcher\W{0,2} ([!=]+|in)\s"
+    rf"|launchers\.kinds(\.| import .*)({'|'.join(path.stem for path in KINDS.values())})\b"
+)
+
+
+@pytest.mark.parametrize(
+    "source",
+    [
+        'launcher.kind == "unit"',
+        "launcher_of(conf).kind in kinds",
+        "kind_of(launcher).name",
+        '[ "$etcd_launcher" = commands ]',
+        "case $etcd_launcher in\n",
+        "from requorum.hosts.launchers.kinds.unit import OwnUnit",
+    ],
+)
+def test_a_question_about_the_launcher_is_recognized(source: str) -> None:
+    assert KIND_QUESTION.search(source)
+
+
+def test_only_its_own_file_asks_for_a_kind_of_launcher() -> None:
     paths = [*files("requorum", "runbook", "checks"), *(PROJECT / "requorum").rglob("*.sh")]
-    comparing = {path.relative_to(PROJECT).parts[:3] for path in paths if comparison.search(path.read_text("utf-8"))}
-    assert comparing == {("requorum", "hosts", "launchers"), ("requorum", "hosts", "changes")}
+    asking = {path for path in paths if KIND_QUESTION.search(path.read_text("utf-8"))}
+    assert asking - set(KINDS.values()) == {PROJECT / "requorum/hosts/launchers/kinds/registry.py"}
+
+
+def read_logic(path: Path) -> str:
+    """Return a script without its comments, or the names and strings of a module without its docstrings."""
+    if path.suffix == ".sh":
+        return re.sub(r"(?m)^\s*#.*", "", path.read_text("utf-8"))
+    docstrings = {node.value for node in nodes(path) if isinstance(node, ast.Expr)}
+    words = []
+    for node in nodes(path):
+        if isinstance(node, ast.Constant) and node not in docstrings:
+            words.append(str(node.value))
+        words += [str(getattr(node, field, "")) for field in ("id", "attr", "name")]
+    return "\n".join(words)
+
+
+@pytest.mark.parametrize("daemon", DAEMONS)
+def test_only_its_own_file_names_the_daemon_of_a_launcher(daemon: str) -> None:
+    paths = [*files("requorum", "runbook", "checks"), *(PROJECT / "requorum").rglob("*.sh")]
+    naming = {path.with_suffix(".py") for path in paths if daemon in read_logic(path).lower()}
+    folder = PROJECT / "requorum/hosts/launchers"
+    assert naming - {folder / "kinds/registry.py", folder / "facts/known_programs.py"} == {DAEMONS[daemon]}
 
 
 DETECTION = {

@@ -296,7 +296,7 @@ class Supervisord(Launcher):
 
     def discover(self) -> list[str]:
         unit = self._describe_unit("supervisor.service", "simple", "active") if self.member.is_running else []
-        return ["supervisord=yes", *unit]
+        return ["daemon=supervisord", *unit]
 
     def describe_state(self) -> list[str]:
         state = self._report_state(failing=("inactive", "dead"))

@@ -31,7 +31,7 @@ from requorum.hosts.launchers.facts.discovery_errors import (
     advise_commands,
     unknown_launcher,
 )
-from requorum.hosts.launchers.facts.launcher_questions import all_containers, ask, first_questions, podman_containers
+from requorum.hosts.launchers.facts.launcher_questions import all_containers, ask, podman_containers
 from requorum.hosts.launchers.facts.observed import RECORD, launcher_of
 from requorum.hosts.launchers.facts.offline import find_data_dir
 from requorum.hosts.launchers.facts.resolve import (
@@ -47,6 +47,7 @@ from requorum.hosts.launchers.facts.resolve import (
     passes_usual_file,
 )
 from requorum.hosts.launchers.facts.runtime import KUBELET
+from requorum.hosts.launchers.kinds.search import Clues
 from requorum.inventory.model import EtcdHost, Launching
 from requorum.remote import Output, Remote, RemoteError
 from requorum.remote.answers import NOT_UNDERSTOOD, SLOW_DISK_SECONDS, TIMEOUT_EXITS, parse_answer
@@ -93,8 +94,9 @@ def discover(
         peers: The Compose projects of the other hosts, for a host whose container was removed.
         observed: The settings of the other members, for a host that shows too little of its own.
     """
-    clues = launchers.Clues(unit, given, tuple(filter(None, map(launcher_of, observed))))
-    discovered = _read(name, remote, discovery.command(clues.named_unit), discovery.parse)
+    clues = Clues(unit, given, tuple(filter(None, map(launcher_of, observed))))
+    command = discovery.command(clues.named_unit, daemons=launchers.list_daemons())
+    discovered = _read(name, remote, command, discovery.parse)
     discovered = replace(discovered, peer_projects=tuple(peers))
     try:
         return _identify(name, remote, discovered, clues, observed)
@@ -104,7 +106,7 @@ def discover(
 
 
 def _identify(
-    name: str, remote: Remote, discovered: Discovered, clues: launchers.Clues, observed: Sequence[EtcdConfig]
+    name: str, remote: Remote, discovered: Discovered, clues: Clues, observed: Sequence[EtcdConfig]
 ) -> Deployment:
     _refuse(_check_definitions(name, remote, discovered, clues.named_unit))
     deployment = _find_deployment(name, remote, discovered, clues, observed)
@@ -137,7 +139,7 @@ def _check_paths(name: str, discovered: Discovered, conf: EtcdConfig) -> Problem
 
 
 def _find_deployment(
-    name: str, remote: Remote, discovered: Discovered, clues: launchers.Clues, observed: Sequence[EtcdConfig]
+    name: str, remote: Remote, discovered: Discovered, clues: Clues, observed: Sequence[EtcdConfig]
 ) -> Deployment:
     needs_launcher = clues.given.start_command or not _has_definition(discovered, clues.unit)
     if needs_launcher and (deployment := _discover_launcher(name, remote, discovered, clues, observed)):
@@ -186,19 +188,19 @@ def _must_keep_definition(discovered: Discovered, deployment: Deployment) -> boo
 
 
 def _check_rivals(
-    name: str, remote: Remote, discovered: Discovered, clues: launchers.Clues, deployment: Deployment
+    name: str, remote: Remote, discovered: Discovered, clues: Clues, deployment: Deployment
 ) -> Problem | None:
     """Return the refusal if nobody has named the unit, and it may as well belong to another application.
 
-    The member may then be a plain container or a program of supervisord, even one that has stopped.
+    The member may then be a plain container or a supervisor's program, even one that has stopped.
     """
     conf = deployment.conf
     if clues.unit or conf is None or deployment.unit in (DOCKER, KUBELET) or discovered.is_run_by_platform:
         return None
     if any(unit.is_fenced for unit in discovered.candidates):  # A recovery that has begun must be able to end.
         return None
-    if discovered.has_supervisord:
-        files = _read(name, remote, config_files.command([], first_questions(discovered)), parse_files)
+    if discovered.has_launcher_daemon:
+        files = _read(name, remote, config_files.command([], launchers.list_questions(discovered)), parse_files)
         discovered = replace(discovered, files=discovered.files | files)
     rivals = _with_files(
         name, remote, discovered, lambda known: launchers.find_rivals(known, clues, deployment.unit, conf)
@@ -225,12 +227,12 @@ def _has_definition(discovered: Discovered, unit: str) -> bool:
 
 
 def _discover_launcher(
-    name: str, remote: Remote, discovered: Discovered, clues: launchers.Clues, observed: Sequence[EtcdConfig]
+    name: str, remote: Remote, discovered: Discovered, clues: Clues, observed: Sequence[EtcdConfig]
 ) -> Deployment | None:
     """Return the deployment of a member that can only be stopped and started; None if the host shows no launcher."""
     if clues.given.start_command:
         _refuse(foreign.check_commands_apply(name, discovered))
-    questions = f'traces() {{\n{foreign.COMMAND}}}\nanswer traces "$(traces)"\n{first_questions(discovered)}'
+    questions = f'traces() {{\n{foreign.COMMAND}}}\nanswer traces "$(traces)"\n{launchers.list_questions(discovered)}'
     files = _read(name, remote, config_files.command([RECORD], questions), parse_files)
     discovered = replace(
         discovered, files=discovered.files | files, containers=(*discovered.containers, *podman_containers(files))
@@ -297,7 +299,7 @@ def _discover_launcher(
     return Deployment(source.launcher.unit, source, conf, neighbours, companions=programs)
 
 
-def _with_wanted_units(name: str, remote: Remote, discovered: Discovered, clues: launchers.Clues) -> Discovered:
+def _with_wanted_units(name: str, remote: Remote, discovered: Discovered, clues: Clues) -> Discovered:
     units = launchers.wanted_units(discovered, clues)
     if not units:
         return discovered

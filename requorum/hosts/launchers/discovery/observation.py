@@ -25,8 +25,7 @@ from requorum.hosts.launchers.discovery.observation_sources import LAST_START, D
 from requorum.hosts.launchers.facts import observation_peers as others
 from requorum.hosts.launchers.facts.discovery import Discovered
 from requorum.hosts.launchers.facts.discovery_errors import DiscoveryError, UnknownSettings
-from requorum.hosts.launchers.facts.observation_commands import Started as Started
-from requorum.hosts.launchers.facts.observation_commands import find_redirections, find_unit
+from requorum.hosts.launchers.facts.observation_commands import Started, find_redirections, find_unit
 from requorum.hosts.launchers.facts.observed import (
     RECORD,
     START_OUTPUT,
@@ -68,7 +67,7 @@ def observe(
     A process in one of `unrelated_units` counts only if its settings show that it is the member.
     """
     record = parse_record(discovered.files.texts.get(RECORD, ""))
-    if record and record.launcher.kind != launcher.kind:
+    if record and not record.launcher.has_kind_of(launcher):
         record = None
     launcher = replace(launcher, unit=launcher.unit or find_unit(launcher.start))
     sources = Sources(remote, discovered, launcher, container, _describe_container(container, record))

@@ -22,8 +22,9 @@ from requorum.hosts.facts.without_member import GUARD
 from requorum.hosts.launchers.containers.docker import Container, is_container_group
 from requorum.hosts.launchers.facts import config_files
 from requorum.hosts.launchers.facts import observation_commands as calls
-from requorum.hosts.launchers.facts.discovery import SHARED_UNIT, Discovered
+from requorum.hosts.launchers.facts.discovery import Discovered
 from requorum.hosts.launchers.facts.discovery_errors import unreadable_file
+from requorum.hosts.launchers.facts.known_programs import SHARED_UNIT
 from requorum.hosts.launchers.facts.observation_commands import Started, UserCommand
 from requorum.hosts.launchers.facts.observed import RECORD, Launcher, ObservedSource
 from requorum.remote import Remote
@@ -210,7 +211,7 @@ class Sources:
 
     def read_start_command(self, directory: str) -> Definition | None:
         """Return what the inventory's start command would start; None unless it leads directly to etcd on the host."""
-        if self.launcher.kind != "commands" or self.launch.image:
+        if not self.launcher.has_operators_commands or self.launch.image:
             return None
         return self._follow([UserCommand(build_command(["sh", "-c", self.launcher.start], {}, directory), "root")])
 

@@ -9,16 +9,10 @@ from requorum.etcd.config.model import Launch
 from requorum.etcd.config.shell import SHELLS
 from requorum.hosts.launchers.containers.docker import DOCKER, Container, is_container_group
 from requorum.hosts.launchers.facts.discovery import Discovered
+from requorum.hosts.launchers.facts.known_programs import AUXILIARY
 from requorum.hosts.launchers.facts.observed import Launcher
 from requorum.hosts.launchers.facts.runtime import KUBELET, NODE_UNITS
 
-_AUXILIARY = re.compile(
-    r"etcd(ctl|utl|[-_]?v?[\d.]*)"
-    r"|((docker|podman|dumb)-|my_)?init|tini.*|catatonit|pause|systemd|\(.*\)|s6-.*|runsv(dir)?|supervis(e|ord)"
-    r"|su|sudo|runuser|flock|timeout|unshare|docker(-current)?|podman|conmon|runc|crun"
-    r"|cat|tee|tail|ts|sed|[gm]?awk|grep|logger|svlogd|multilog|rotatelogs|cronolog|systemd-cat"
-)
-"""Matches etcd's own programs, init processes, wrappers and log pipes."""
 _STOPS_UNITS = re.compile(r"\bsystemctl(?: +-\S+)* +stop((?: +[\w:.@-]+)+)|\bservice +([\w.@-]+) +stop")
 
 
@@ -68,6 +62,6 @@ def _find_unit_groups(discovered: Discovered, unit: str) -> set[str]:
 def _name_programs(discovered: Discovered, groups: Collection[str]) -> tuple[str, ...]:
     names = set()
     for program in discovered.programs:
-        if program.group in groups and program.executable not in SHELLS and not _AUXILIARY.fullmatch(program.name):
+        if program.group in groups and program.executable not in SHELLS and not AUXILIARY.fullmatch(program.name):
             names.add(program.name)
     return tuple(sorted(names))

@@ -7,7 +7,7 @@ usually more than is needed. Certificates and keys are never printed.
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
@@ -21,6 +21,7 @@ from requorum.etcd.config.systemd import Account
 from requorum.hosts.launchers.containers import docker as containers
 from requorum.hosts.launchers.containers.docker import DOCKER, Container
 from requorum.hosts.launchers.facts.config_files import PRINT_FILE
+from requorum.hosts.launchers.facts.known_programs import SHARED_UNIT
 from requorum.hosts.launchers.facts.observed import RECORD
 from requorum.hosts.launchers.facts.read_only import READ_ONLY, UNIT_DIRECTORY
 from requorum.hosts.launchers.facts.runtime import FIND, FIRST_ARGUMENT, KUBELET, PROXIES, SERVICE, Kind
@@ -38,10 +39,6 @@ UNIT_DIRECTORIES = (
 USUAL_DATA = "/var/lib/etcd"
 MEMBER_NAME = re.compile(r"etcd([-_]?(member|server|node|wrapper))?[-_.\d]*(@.+)?")
 """Matches what operators call the service of a member, but not that of a backup or a proxy."""
-SHARED_UNIT = re.compile(
-    r"(supervisord?|crond?|atd|sshd?|rc[-.]local|cloud-final|runit|runsvdir|daemontools|s6.*|monit|pm2.*|circusd?|nomad"
-    r"|docker|containerd|podman-restart|user|(serial-)?getty)(@.*)?\.service"
-)
 
 _FUNCTIONS = (
     FIND
@@ -70,10 +67,13 @@ _FUNCTIONS = (
 )
 
 
-def command(*units: str) -> str:
-    """Return the command whose output `parse` reads. `units` are printed even if nothing points to them."""
+def command(*units: str, daemons: Sequence[str] = ()) -> str:
+    """Return the command whose output `parse` reads. `units` are printed even if nothing points to them.
+
+    `daemons` are the names of the processes to look for; see `Discovered.has_launcher_daemon`.
+    """
     names = [unit for unit in (SERVICE, *units) if unit not in ("", KUBELET, DOCKER)]
-    discover = call("discover_deployment", *names)
+    discover = assign(launcher_daemons="|".join(daemons)) + call("discover_deployment", *names)
     return filtered(f"#: discover how etcd is deployed\n{_FUNCTIONS}{discover}\n", recorded)
 
 
@@ -143,8 +143,8 @@ class Discovered:
     """The files that look like kubeadm's manifest of etcd, if it is in none of the known places."""
     accounts: tuple[Account, ...] = ()
     """The users that the candidates run as."""
-    has_supervisord: bool = False
-    """A supervisord is running, whatever its programs are."""
+    has_launcher_daemon: bool = False
+    """The daemon of a launcher is running, whatever it starts."""
     has_docker: bool = False
     containers: tuple[Container, ...] = ()
     """Docker's containers that mention etcd, newest first. `containers.members` tells which of them run it."""
@@ -201,7 +201,7 @@ def parse(output: str) -> Discovered:
         rootless=tuple(value for key, value in lines if key == "rootless"),
         programs=tuple(RunningProgram(*value.rsplit("\t", 2)) for key, value in lines if key == "program"),
         other_roots=tuple(int(value) for key, value in lines if key == "other_root"),
-        has_supervisord="supervisord" in values,
+        has_launcher_daemon="daemon" in values,
         has_docker="docker" in values,
         containers=tuple(filter(None, (containers.parse(value) for key, value in lines if key == "container"))),
         volume_data=tuple(value for key, value in lines if key == "volume_data"),

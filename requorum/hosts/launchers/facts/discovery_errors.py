@@ -3,19 +3,17 @@
 from __future__ import annotations
 
 import json
-import re
 import shlex
 from collections.abc import Mapping
 from dataclasses import dataclass
 
 from requorum.common.problems import Problem
+from requorum.hosts.launchers.facts.known_programs import SUPERVISOR
 from requorum.hosts.launchers.facts.observed import Launcher
 from requorum.inventory.launching import START_COMMAND, STOP_COMMAND, VALUE
 from requorum.inventory.model import Launching
 
 NEEDS_ROOT = "Log in as root, or set `sudo: true` under ssh in the inventory."
-_SUPERVISOR = re.compile(r"supervisor|runit|runsvdir|daemontools|s6|pm2|circus")
-"""The units that stop their programs with them. That is not so for sshd or cron."""
 
 
 @dataclass(frozen=True)
@@ -112,7 +110,7 @@ def unreadable_file(host: str, path: str, reason: str) -> DiscoveryError:
 
 def unknown_launcher(host: str, summary: str, unit: str = "") -> DiscoveryError:
     """Return the error that asks for start and stop commands. `unit` is the one in which etcd runs, if any."""
-    remedy = advise_commands(unit if _SUPERVISOR.match(unit) else "")
+    remedy = advise_commands(unit if SUPERVISOR.match(unit) else "")
     return DiscoveryError(Problem("etcd-without-unit", host, summary, remedy))
 
 

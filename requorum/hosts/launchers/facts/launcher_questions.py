@@ -12,24 +12,26 @@ from requorum.common.shell import shell_script
 from requorum.hosts.launchers.containers import docker
 from requorum.hosts.launchers.containers.docker import Container
 from requorum.hosts.launchers.facts.container_engine import FUNCTIONS
-from requorum.hosts.launchers.facts.discovery import UNIT_DIRECTORIES, Discovered
+from requorum.hosts.launchers.facts.discovery import UNIT_DIRECTORIES
 from requorum.hosts.launchers.facts.discovery_errors import UnreadFileError
+from requorum.hosts.launchers.facts.known_programs import OTHER_PROGRAMS
 from requorum.remote.probes.files import Files
 
 _SCRIPT = "hosts/launchers/facts/launchers.sh"
 _PROGRAM = re.compile(r"(?<![\w./=:-])(?:\.?/[\w./@+-]+|[\w./-]+\.sh\b)")
-_OTHER_PROGRAMS = ("docker", "podman", "supervisord", "supervisorctl", "service")
-"""Scripts whose text says nothing about this etcd."""
 
 
-def first_questions(discovered: Discovered) -> str:
-    processes = " ".join(map(str, discovered.processes))
-    calls = f"ask_units {UNIT_DIRECTORIES}\nask_processes {processes}\nask_supervisors\ntrue\n"
-    return FUNCTIONS + docker.LIST + shell_script(_SCRIPT) + "ask_docker_containers\nask_podman\n" + calls
+def first_questions(unit_pattern: str) -> str:
+    """Return the questions that the launchers share: about containers, and about the units that match a pattern."""
+    calls = f"ask_docker_containers\nask_podman\nask_units {shlex.quote(unit_pattern)} {UNIT_DIRECTORIES}\n"
+    return FUNCTIONS + docker.LIST + shell_script(_SCRIPT) + calls
 
 
 def ask(files: Files, function: str, topic: str, subjects: Iterable[str]) -> dict[str, str]:
-    """Return the answer about each subject. Raises UnreadFileError if the host has yet to be asked."""
+    """Return the answer about each subject. Raises UnreadFileError if the host has yet to be asked.
+
+    `function` is one of launchers.sh, and answers with `topic` followed by the subject.
+    """
     answers = answers_about(files, topic)
     wanted = list(dict.fromkeys(subjects))
     calls = [f"{function} {shlex.quote(subject)}\n" for subject in wanted if subject not in answers]
@@ -65,7 +67,7 @@ def podman_containers(files: Files) -> tuple[Container, ...]:
 
 
 def unit_commands(files: Files) -> dict[str, str]:
-    """Return the ExecStart of each unit that starts supervisord or an existing container."""
+    """Return the ExecStart of each unit that matches a launcher's `unit_pattern`."""
     commands: dict[str, str] = {}
     for line in files.answers.get("units", "").splitlines():
         path, _, command = line.partition(":ExecStart=")
@@ -79,7 +81,7 @@ def script_paths(line: str, directory: str) -> list[str]:
     """Return the paths in a command that may be scripts."""
     if changed := re.search(r"\bcd +(/[\w./@+-]+)", line):
         directory = changed[1]
-    words = [word for word in _PROGRAM.findall(line) if posixpath.basename(word) not in _OTHER_PROGRAMS]
+    words = [word for word in _PROGRAM.findall(line) if posixpath.basename(word) not in OTHER_PROGRAMS]
     return [posixpath.normpath(posixpath.join(directory or "/", word)) for word in words]
 
 

@@ -3,7 +3,8 @@
 # Only the process decides whether it is active. This needs `etcd_lives` and read_only.sh.
 
 # These come from preamble.py.
-: "${etcd_user=}" "${etcd_fence=}" "${etcd_launcher=}" "${etcd_unit=}" "${etcd_engine=}"
+: "${etcd_user=}" "${etcd_fence=}" "${etcd_unit=}" "${etcd_engine=}"
+: "${etcd_operators_commands=}" "${etcd_own_unit=}"
 
 # Print whether the unit starts at boot, and any further properties that the arguments ask for.
 print_launcher_boot_state() {
@@ -28,10 +29,10 @@ launcher_state() {
     if [ -f "$etcd_fence" ]; then
         echo OurFence=yes
     fi
-    if [[ $etcd_launcher == commands || -z $etcd_unit ]]; then
+    if [[ -n $etcd_operators_commands || -z $etcd_unit ]]; then
         # It is unknown whether etcd starts at boot.
         echo UnitFileState=
-    elif [ "$etcd_launcher" = unit ]; then
+    elif [ -n "$etcd_own_unit" ]; then
         print_launcher_boot_state -p LoadState
     else
         # The unit is a supervisor's, which has to run for etcd to start. Podman has no daemon.

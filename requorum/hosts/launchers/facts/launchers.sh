@@ -46,45 +46,16 @@ ask_view() {
     answer "view $path" "$view"
 }
 
-# Answer with the units that start supervisord or an existing container.
-# The arguments are systemd's directories.
+# Answer with the units that have an ExecStart that contains the pattern.
+# The other arguments are systemd's directories.
 ask_units() {
-    local folder files=() pattern='^ExecStart=.*(supervisord|(docker|podman) +(container +)?start)'
+    local pattern="^ExecStart=.*($1)" folder files=()
+    shift
     for folder; do
         files+=("$folder"/*.service "$folder"/*.service.d/*.conf)
     done
     # Without /dev/null, grep would read its standard input if no file matches the globs.
     answer units "$(grep -HsE "$pattern" "${files[@]}" /dev/null)"
-}
-
-# Answer with the name that supervisord has for each of these process IDs.
-ask_processes() {
-    local pid name
-    for pid; do
-        name=$(grep -zs '^SUPERVISOR_PROCESS_NAME=' "/proc/$pid/environ" |
-            tr -d '\0' | cut -d = -f 2-)
-        answer "program $pid" "$name"
-    done
-}
-
-# Print the working directory, the unit and the arguments of a process, one on each line.
-describe_supervisor() {
-    local process=$1
-    readlink "$process/cwd" || echo /
-    grep -oE '[^/]+\.service$' "$process/cgroup" | grep -m 1 . || echo
-    tr '\0' '\n' < "$process/cmdline"
-}
-
-ask_supervisors() {
-    local file process
-    grep -lszE '^(\S*/)?supervisord$' /proc/[0-9]*/cmdline /dev/null | while read -r file; do
-        process=${file%/cmdline}
-        # The paths of a supervisord in a container mean nothing here, unless it shares our root.
-        if grep -qsE '/(docker[-/]|libpod-|kubepods)' "$process/cgroup"; then
-            [ "$process/root" -ef / ] || continue
-        fi
-        answer "supervisord ${process##*/}" "$(describe_supervisor "$process")"
-    done
 }
 
 # Answer with the files that match a glob, newest first.

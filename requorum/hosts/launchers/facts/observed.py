@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 from collections.abc import Mapping
 from dataclasses import asdict, dataclass, field, replace
-from typing import Any, Literal
+from typing import Any
 
 from requorum.common.parsing.env_file import Dialect
 from requorum.common.parsing.secrets import HARMLESS_SETTINGS
@@ -24,7 +24,8 @@ START_OUTPUT = "/var/log/requorum-start.log"
 class Launcher:
     """What stops and starts a member."""
 
-    kind: Literal["container", "unit", "supervisord", "commands"]
+    kind: str
+    """The name of its `LauncherKind`. Only that class may compare it."""
     name: str
     """A phrase for messages, such as `the Docker container etcd`."""
     start: str
@@ -44,11 +45,14 @@ class Launcher:
     """The files that etcd logs to. Without any, the log is the container's, or else the unit's."""
     files: tuple[str, ...] = ()
     """The files that are known to define how etcd starts. Backups include them."""
+    # `RECORD` lacks the next two, because every discovery recognizes the launcher again.
+    has_operators_commands: bool = field(default=False, compare=False, kw_only=True)
+    """`start` and `stop` come from the inventory. They may contain secrets, and a stop has to show its effect."""
+    has_own_unit: bool = field(default=False, compare=False, kw_only=True)
+    """`start` starts `unit`. Otherwise that is a daemon's unit, which has to be running already."""
 
-    @property
-    def has_operators_commands(self) -> bool:
-        """Whether `start` and `stop` come from the inventory."""
-        return self.kind == "commands"
+    def has_kind_of(self, other: Launcher) -> bool:
+        return self.kind == other.kind
 
 
 @dataclass(frozen=True)
@@ -119,6 +123,7 @@ class ObservedSource(ConfigSource):
         launch = replace(self.launch, flags=self.launch.flags.intersection(settings))
         fields = asdict(replace(self, launcher=launcher, launch=launch, settings=settings, embedded=None))
         del fields["origins"], fields["embedded"]
+        del fields["launcher"]["has_operators_commands"], fields["launcher"]["has_own_unit"]
         return json.dumps({"version": _RECORD_VERSION, **fields}, default=sorted, indent=2, sort_keys=True) + "\n"
 
 

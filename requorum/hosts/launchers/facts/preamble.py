@@ -78,7 +78,9 @@ def _launcher(source: ObservedSource, data_dir: str) -> dict[str, str]:
     launcher = source.launcher
     has_other_log = launcher.engine or launcher.unit
     return {
-        "etcd_launcher": launcher.kind,
+        "etcd_launcher": "yes",
+        "etcd_operators_commands": "yes" if launcher.has_operators_commands else "",
+        "etcd_own_unit": "yes" if launcher.has_own_unit else "",
         "etcd_engine": launcher.engine,
         "etcd_user": "" if source.launch.image else source.user,
         "etcd_directory": "" if source.launch.image else source.directory,

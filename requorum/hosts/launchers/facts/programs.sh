@@ -1,8 +1,8 @@
 # shellcheck shell=bash
 # Print the processes that show how a host runs etcd, for discovery.sh. This needs `asked_for`.
 
-# This comes from discovery.py.
-: "${proxy_subcommands=}"
+# These come from discovery.py.
+: "${proxy_subcommands=}" "${launcher_daemons=}"
 
 # Print the cgroup, the name and the executable of the programs in services and containers.
 # A script's executable is its interpreter.
@@ -35,8 +35,8 @@ discover_processes() {
     local comm process name asked group service etcd_groups=''
     for comm in /proc/[0-9]*/comm; do
         { read -r name < "$comm"; } 2> /dev/null || continue
-        if [ "$name" = supervisord ]; then
-            echo supervisord=yes
+        if [[ -n $name && "|$launcher_daemons|" == *"|$name|"* ]]; then
+            echo "daemon=$name"
         fi
         [[ $name =~ ^etcd[-_]?v?[0-9.]*$ ]] || continue
         # Neither a proxy nor the `etcd --version` of a concurrent survey is a member.

@@ -117,7 +117,7 @@ def interpret(host: str, discovered: Discovered, unit: str = "") -> Deployment:
 
     Raises DiscoveryError or OpaqueUnitError. After UnreadFileError, the caller adds to `found.files` and calls again.
     """
-    if discovered.kind != "service" and discovered.unit != KUBELET:
+    if discovered.is_run_by_platform and discovered.unit != KUBELET:
         return _usual_file(host, discovered, discovered.unit)
     readings = [reading for candidate in discovered.candidates if (reading := _read(candidate, discovered, unit))]
     if (unit == DOCKER or (not unit and discovered.unit != KUBELET)) and (
@@ -287,7 +287,7 @@ def _rootless_user(conf: EtcdConfig | None) -> str:
 
 def member_launches(discovered: Discovered, named: str) -> list[Launch | None]:
     """Return how each unit or static pod that may be the member starts etcd; None where that is not known."""
-    if discovered.kind != "service" or discovered.moved_manifests:
+    if discovered.is_run_by_platform or discovered.moved_manifests:
         return [None]
     launches = []
     for unit in discovered.candidates:
@@ -525,7 +525,7 @@ def _usual_file(host: str, discovered: Discovered, unit: str) -> Deployment:
         with suppress(ConfigError):
             return Deployment(unit, source, source.parse(discovered.files.texts))
         return Deployment(unit, source)
-    if discovered.kind != "service":
+    if discovered.is_run_by_platform:
         summary = f"etcd reads its settings from {env_file.PATH}, which does not exist."
         raise _unconfigured(host, discovered, summary, unit if discovered.kind == "container" else "")
     raise _without_unit(host, discovered)

@@ -161,7 +161,7 @@ class RuntimeFacts:
     data_fence: str = ""
     """The path of the fence, if it is a file in the data directory."""
     is_supervisor_up: bool = True
-    """False if etcd is started through Docker or supervisord without a definition, and that is not running."""
+    """False if etcd is started through a daemon, such as Docker, and that is not running."""
 
     @property
     def uses_image(self) -> bool:
@@ -208,6 +208,11 @@ class RuntimeFacts:
     def runs_at_boot(self) -> bool:
         """Whether a static pod's manifest is in the manifest directory. Always true for other runtimes."""
         return self.manifest in ("", self.profile.manifest)
+
+    def restart_unit_command(self, *, waits: bool) -> str:
+        """Return the command that restarts etcd's own unit. Without a quorum, systemd would wait for etcd in vain."""
+        option = "" if waits else "--no-block "
+        return f"systemctl daemon-reload && systemctl restart {option}{self.short}"
 
 
 FORCE_SHELL = f"""

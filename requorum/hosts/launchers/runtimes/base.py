@@ -132,12 +132,6 @@ def format_steps(steps: Sequence[ManualStep]) -> str:
     return f"{reasons} Run:\n  {' && '.join(step.command for step in steps)}".lstrip()
 
 
-def restart_unit_command(facts: HostFacts) -> str:
-    """Return the command that restarts etcd's own unit. Without a quorum, systemd would wait for etcd in vain."""
-    option = "" if facts.api.is_healthy else "--no-block "
-    return f"systemctl daemon-reload && systemctl restart {option}{facts.unit.runtime.short}"
-
-
 def check_unit_loaded(facts: HostFacts) -> list[Problem]:
     unit = facts.unit
     if unit.load in ("loaded", "masked"):

@@ -36,7 +36,6 @@ from requorum.hosts.launchers.runtimes.base import (
     check_no_conflicts,
     check_unit_enabled,
     kill_if_hung,
-    restart_unit_command,
 )
 from requorum.run.change import Change
 
@@ -147,7 +146,7 @@ class UnitRuntime(Runtime):
         return " && ".join((command, *map(_stop_command, self.stray_processes(facts))))
 
     def restart_command(self, facts: HostFacts) -> str:
-        return restart_unit_command(facts)
+        return facts.unit.runtime.restart_unit_command(waits=facts.api.is_healthy)
 
     def log_command(self, facts: HostFacts) -> str:
         return f"journalctl -u {facts.unit.runtime.short}"

@@ -19,6 +19,7 @@ from requorum.hosts.launchers.containers import docker
 from requorum.hosts.launchers.containers.docker import Container
 from requorum.hosts.launchers.facts import config_files, foreign
 from requorum.hosts.launchers.facts.observed import launcher_of
+from requorum.hosts.launchers.kinds.registry import list_kinds
 from requorum.offline.scripts import rules
 from requorum.offline.scripts.notes import DELETION_NOTE
 from requorum.offline.scripts.rules import Layout
@@ -29,11 +30,15 @@ from requorum.remote.probes.files import parse_files
 from requorum.remote.recording import filtered, omitted
 from requorum.run.unknown import Needed
 
-_COMMAND = re.compile(r"(?m)^[ \t]*(?:Exec(?:Start|Stop)\w*|command)[ \t]*=[ \t]*[-+!:]*((?:.*\\\n)*.+)")
-"""Matches a command in a unit or in supervisord's configuration."""
 _ENVIRONMENT = re.compile(r"(?m)^[ \t]*[Ee]nvironment[ \t]*=(.*)")
 _SERVICE_SUPERVISORS = ("runsv", "supervise", "s6-supervise")
 """These run the scripts `run` and `finish` in their working directory."""
+
+
+def _find_commands(definition: str) -> list[str]:
+    """Return the commands in a launcher's file. One launcher may start another, so the keys of every kind count."""
+    keys = "|".join(kind.command_keys for kind in list_kinds() if kind.command_keys)
+    return re.findall(rf"(?m)^[ \t]*(?:{keys})[ \t]*=[ \t]*[-+!:]*((?:.*\\\n)*.+)", definition)
 
 
 class LauncherScripts:
@@ -189,7 +194,7 @@ class LauncherScripts:
             shell.run_text(self._launcher.start)
             shell.run_text(self._launcher.stop)
         for text in definitions.values():
-            for command in [] if text.startswith("#!") else _COMMAND.findall(text):
+            for command in [] if text.startswith("#!") else _find_commands(text):
                 shell.run_text(command.replace("$$", "$").replace("%%", "%"))
         self._follow_parents(shell)
         for path, text in definitions.items():

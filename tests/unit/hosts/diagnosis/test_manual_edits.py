@@ -153,7 +153,13 @@ def test_another_program_of_the_supervisor_is_not_the_member() -> None:
 
 
 def test_a_start_command_that_has_the_flag_is_not_offered() -> None:
-    launcher = Launcher("commands", "the inventory's start command", "etcd --force-new-cluster", "pkill etcd")
+    launcher = Launcher(
+        "commands",
+        "the inventory's start command",
+        "etcd --force-new-cluster",
+        "pkill etcd",
+        has_operators_commands=True,
+    )
     assert launcher.start not in advise_edit(observed(healthy(0), launcher), UNFORCE)
 
 

@@ -18,13 +18,13 @@ from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.launchers.facts.advisor import ManualStep, ProgramAdvice
 from requorum.hosts.launchers.facts.observed import RECORD, START_OUTPUT, Launcher, ObservedSource
 from requorum.hosts.launchers.facts.offline import advise_salvage
+from requorum.hosts.launchers.kinds.registry import kind_of
 from requorum.hosts.launchers.runtimes.base import (
     Runtime,
     check_unit_enabled,
     format_steps,
     kill_if_hung,
     numeric_user,
-    restart_unit_command,
 )
 from requorum.hosts.launchers.runtimes.data_only.changes import (
     PlaceFence,
@@ -93,9 +93,7 @@ class DataOnly(Runtime):
 
     def try_fence(self, facts: HostFacts, scripts: str) -> list[Change]:
         launcher = _launcher(facts)
-        stop = launcher.stop
-        if launcher.kind == "container":  # A script often ignores SIGTERM, and there is no data to save.
-            stop = f"{launcher.engine} stop -t 0 {shlex.quote(facts.unit.runtime.container)}"
+        stop = kind_of(launcher).quick_stop_command(launcher, facts)
         return [TryFence(facts.name, launcher.start, stop, scripts)]
 
     def save_settings(self, facts: HostFacts) -> list[Change]:
@@ -130,8 +128,7 @@ class DataOnly(Runtime):
 
     def boot_note(self, facts: HostFacts) -> str:
         launcher = _launcher(facts)
-        has_no_policy = launcher.kind == "container" and launcher.restart_policy not in ("always", "unless-stopped")
-        if facts.unit.file_state and not has_no_policy:
+        if facts.unit.file_state and kind_of(launcher).starts_with_unit(launcher):
             return ""
         return f"Requorum cannot verify that etcd starts at boot through {launcher.name}. Make sure that it does."
 
@@ -146,17 +143,7 @@ class DataOnly(Runtime):
 
     def restart_command(self, facts: HostFacts) -> str:
         launcher = _launcher(facts)
-        if launcher.kind == "unit":
-            return restart_unit_command(facts)
-        if launcher.kind == "container":  # Unlike a stop, this keeps a container that has --rm.
-            return f"{launcher.engine} restart {shlex.quote(facts.unit.runtime.container)}"
-        # The old process needs time to release its ports, and the new one must outlast the terminal.
-        waits = [f"timeout 60 tail --pid={process.pid} -f /dev/null" for process in facts.processes]
-        start = launcher.start
-        if launcher.kind == "commands":
-            directory = shlex.quote(facts.variables.get("etcd_directory", "/"))
-            start = f"(cd {directory} && setsid bash -c {shlex.quote(start)} < /dev/null >> {START_OUTPUT} 2>&1 &)"
-        return f"{launcher.stop}; {' && '.join([*waits, start])}"
+        return kind_of(launcher).restart_command(launcher, facts)
 
     def definition_command(self, facts: HostFacts) -> str:
         launcher = _launcher(facts)

@@ -5,7 +5,7 @@
 # change's `holds`.
 
 # These come from facts/preamble.py.
-: "${etcd_launcher=}" "${etcd_data_dir=}"
+: "${etcd_operators_commands=}" "${etcd_data_dir=}"
 # These come from launcher.sh, barrier.sh and `WATCH_LOG`.
 : "${stopped_note=}" "${barrier=}" "${failures=}"
 # These come from changes.py: two shell commands, the file for the output of the first, and seconds.
@@ -15,7 +15,7 @@
 launch_member() {
     watch_data
     # A supervisor ignores a start while it waits after a crash, so it is stopped first.
-    if [[ $etcd_launcher != commands && ! -e $stopped_note ]] && ! etcd_lives; then
+    if [[ -z $etcd_operators_commands && ! -e $stopped_note ]] && ! etcd_lives; then
         run_stop_command "$launcher_stop"
     fi
     raise_barrier watch_start "$launcher_stop" || return 1

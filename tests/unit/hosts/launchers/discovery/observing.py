@@ -4,8 +4,9 @@ from __future__ import annotations
 
 from types import SimpleNamespace
 
-from requorum.hosts.launchers.discovery.observation import Started, observe
+from requorum.hosts.launchers.discovery.observation import observe
 from requorum.hosts.launchers.facts.discovery import Discovered
+from requorum.hosts.launchers.facts.observation_commands import Started
 from requorum.hosts.launchers.facts.observed import RECORD, Launcher, ObservedSource
 from requorum.remote.probes.files import Files
 from tests.unit.local_shell import LocalShell
@@ -19,7 +20,9 @@ def look(
     line="opaque", *, pid=0, log=None, record="", given=None, peers=(), container=None, remote=None
 ) -> ObservedSource:
     found = Discovered(files=Files({RECORD: record}), processes={pid: ""} if pid else {})
-    launcher = Launcher("commands", "the launcher", line, "stop", log_files=(str(log),) if log else ())
+    launcher = Launcher(
+        "commands", "the launcher", line, "stop", log_files=(str(log),) if log else (), has_operators_commands=True
+    )
     return observe("etcd-1", remote or FakeRemote(), found, launcher, container, [Started(line)], given or {}, peers)
 
 

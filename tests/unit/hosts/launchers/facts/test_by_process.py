@@ -14,7 +14,7 @@ from requorum.hosts.launchers.discovery.discover import discover
 from requorum.hosts.launchers.facts.companions import find_for_definition
 from requorum.hosts.launchers.facts.discovery_errors import DiscoveryError
 from requorum.hosts.launchers.facts.observed import RECORD
-from requorum.hosts.launchers.facts.supervisord import _quote_for_shell
+from requorum.hosts.launchers.kinds.supervisord import _quote_for_shell
 from requorum.hosts.procedures.companions import describe_companions
 from requorum.inventory.model import Launching
 from requorum.run.description import NOT_BINDING

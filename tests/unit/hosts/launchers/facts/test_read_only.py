@@ -79,7 +79,7 @@ FAILED = f"mount -n -t tmpfs -o ro failed {SYSTEM}"
 def run_after(tmp_path: Path, mounts: str, script: str, *, is_data_only: bool) -> str:
     """Run a script in a namespace whose /etc/systemd and /var/lib are empty."""
     stand_in(tmp_path, "systemctl", "echo UnitFileState=disabled; echo LoadState=loaded")
-    known = {"etcd_unit": "etcd.service", "etcd_launcher": "unit" if is_data_only else ""}
+    known = {"etcd_unit": "etcd.service", "etcd_launcher": "unit" if is_data_only else "", "etcd_own_unit": "yes"}
     known["etcd_data_dir"] = str(tmp_path)
     empty = f"mount -n -t tmpfs a /etc/systemd && mount -n -t tmpfs b /var/lib && mkdir {SYSTEM}"
     result = LocalShell(tmp_path, alone=True, variables=known).run(f"{empty} && {mounts} || exit\n{script}")

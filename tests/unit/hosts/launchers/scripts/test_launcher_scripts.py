@@ -82,7 +82,9 @@ class Host:
         self.facts = replace(emptied(1), conf=conf(1, ETCD_DATA_DIR=str(self.data)))
 
     def scripts(self, *harmless: str) -> LauncherScripts:
-        launcher = Launcher("commands", "the start command", f"nohup {self.script} start &", "pkill etcd")
+        launcher = Launcher(
+            "commands", "the start command", f"nohup {self.script} start &", "pkill etcd", has_operators_commands=True
+        )
         return LauncherScripts(LocalShell(), observed(self.facts, launcher), harmless)
 
     def loses_files(self) -> bool:

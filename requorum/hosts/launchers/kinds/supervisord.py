@@ -1,4 +1,4 @@
-"""Read the programs of a host's supervisord from its configuration files, whether it is running or not."""
+"""A program of supervisord. It is read from the configuration files, whether supervisord is running or not."""
 
 from __future__ import annotations
 
@@ -10,13 +10,63 @@ from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 
-from requorum.hosts.launchers.facts.launcher_questions import answers_about, ask, unit_commands
+from requorum.common.shell import call, shell_script
+from requorum.etcd.config.model import EtcdConfig
+from requorum.hosts.launchers.containers.docker import is_member_command
+from requorum.hosts.launchers.facts.discovery import MEMBER_NAME, Discovered
+from requorum.hosts.launchers.facts.discovery_errors import unknown_launcher
+from requorum.hosts.launchers.facts.launcher_questions import (
+    answers_about,
+    ask,
+    read_scripts,
+    script_paths,
+    unit_commands,
+)
+from requorum.hosts.launchers.facts.observation_commands import Started
 from requorum.hosts.launchers.facts.observed import Launcher
+from requorum.hosts.launchers.kinds.base import LauncherKind
+from requorum.hosts.launchers.kinds.search import (
+    NOT_A_MEMBER,
+    Clues,
+    Recognized,
+    Search,
+    mentions,
+    read_definition,
+)
 from requorum.remote.probes.files import Files
 
 _VARIABLE = re.compile(r"""(\w+)\s*=\s*(?:"([^"]*)"|'([^']*)'|([^,\s]*))""")
 _EXPANSION = re.compile(r"%%|%\((\w+)\)(\d*[sd])")
 _Section = dict[str, str]
+
+
+class Supervisord(LauncherKind):
+    name = "supervisord"
+    daemon = "supervisord"
+    unit_pattern = "supervisord"
+    command_keys = "command"
+    starts_on_reload = True
+
+    def questions(self, discovered: Discovered) -> str:
+        functions = shell_script("hosts/launchers/kinds/supervisord.sh")
+        return f"{functions}{call('ask_processes', *discovered.processes)}\nask_supervisors\n"
+
+    def recognize(self, search: Search, choices: list[Recognized]) -> list[Recognized]:
+        clues = search.clues
+        programs = _member_programs(search.discovered, clues)
+        if programs and not programs[0].is_controllable and not (clues.unit or clues.given.start_command):
+            summary = f"etcd is {programs[0].phrase}, but {programs[0].files[0]} does not enable supervisorctl."
+            raise unknown_launcher(search.host, summary, programs[0].daemon.unit)
+        return [*choices, *(_from_program(search, program) for program in programs)]
+
+    def find_rivals(self, discovered: Discovered, clues: Clues, unit: str, conf: EtcdConfig) -> dict[str, str]:
+        return {program.phrase: program.daemon.unit for program in _member_programs(discovered, clues)}
+
+    def stop_and_reload_command(self, launcher: Launcher) -> str:
+        """`update` starts a program whose definition has changed, so the stop comes second."""
+        control, _, program = launcher.stop.rpartition(" stop ")
+        group = program.strip("'").partition(":")[0]
+        return f"{control} update {shlex.quote(group)} && {launcher.stop}"
 
 
 @dataclass(frozen=True)
@@ -61,7 +111,7 @@ class Program:
         matches = ask(files, "ask_matches", "matches", [path for path in self.logs if "*" in path])
         logs = [matches.get(path, path).partition("\n")[0] for path in self.logs]
         return Launcher(
-            "supervisord",
+            Supervisord.name,
             self.phrase,
             f"{control} start {shlex.quote(self.target)}",
             f"{control} stop {shlex.quote(self.target)}",
@@ -71,7 +121,38 @@ class Program:
         )
 
 
-def read_programs(files: Files, hostname: str) -> list[Program]:
+def _from_program(search: Search, program: Program) -> Recognized:
+    launcher = program.launcher(search.discovered.files)
+    started = Started(program.command, program.directory, program.user, program.environment)
+    recognized = Recognized.of(launcher, read_definition(search.discovered, launcher.files, [started]))
+    return replace(recognized, is_behind_start_command="supervisor" in search.clues.given.start_command)
+
+
+def _member_programs(discovered: Discovered, clues: Clues) -> list[Program]:
+    """Return the programs of supervisord that may be the member. One that runs is not preferred to one that has failed."""
+    programs = _read_programs(discovered.files, discovered.specifiers.get("H", ""))
+    named = [program for program in programs if mentions(clues.given.start_command, program.target)]
+    if named and "supervisorctl" in clues.given.start_command:
+        return named
+    # This reads the scripts of all programs in one round trip.
+    read_scripts(
+        discovered.files, [path for program in programs for path in script_paths(program.command, program.directory)]
+    )
+    running = answers_about(discovered.files, "program").values()
+    earlier = [launcher.name for launcher in clues.earlier]
+    chosen = []
+    for program in programs:
+        scripts = read_scripts(discovered.files, script_paths(program.command, program.directory))
+        text = "\n".join((program.command, *scripts.values()))
+        if NOT_A_MEMBER.search(text):
+            continue
+        is_known = program.name in running or program.phrase in earlier or MEMBER_NAME.fullmatch(program.name)
+        if is_known or is_member_command("", [text]):
+            chosen.append(program)
+    return chosen
+
+
+def _read_programs(files: Files, hostname: str) -> list[Program]:
     """Return the programs of each supervisord that runs or has a unit. Raises UnreadFileError."""
     daemons = list(_find_daemons(files))
     existing = ask(files, "ask_contents", "matches", [path for daemon in daemons for path in daemon.places])
