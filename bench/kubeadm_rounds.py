@@ -15,7 +15,7 @@ from bench.ready_servers import ReadyServers
 from bench.rounds import Leg, settle
 from bench.steps import Spent
 from bench.timed import Timed
-from bench.writes import Writes, gaps
+from bench.writes import acknowledged_at, gaps, writing
 from lab import Lab, LabError, kubernetes, wait, writer
 
 SCRIPT = Path(__file__).with_name("kubeadm_floor.sh")
@@ -61,11 +61,11 @@ class Bench:
     def _measure(self, recover: Callable[[], Timed], break_down: Callable[[Timed], tuple[Spent, ...]]) -> KubeadmLeg:
         load = self._break_cluster()
         # Only the survivor is written to, because the first host serves an empty cluster of its own.
-        with Writes(self.lab, [self.survivor]) as writes, ReadyServers(self.lab, "bench-0") as servers:
+        with writing(self.lab, [self.survivor]) as client, ReadyServers(self.lab, "bench-0") as servers:
             done = recover()
             ready = servers.wait()
         self._verify()
-        _, first_write = gaps(writes.times[self.survivor], done.began, math.inf)[0]
+        _, first_write = gaps(acknowledged_at(client, self.survivor), done.began, math.inf)[0]
         return KubeadmLeg(
             done.seconds, done.cpu, done.memory.peak(), load, break_down(done), first_write, ready[0], ready[-1]
         )

@@ -17,7 +17,7 @@ from bench.link import Traffic
 from bench.rounds import Leg, settle
 from bench.steps import Spent
 from bench.timed import PROJECT, Timed, timed
-from bench.writes import Writes
+from bench.writes import acknowledged_at, writing
 from lab import LabError, machine, wait, writer
 from lab.parallel import in_parallel
 from lab.spec import Host
@@ -129,12 +129,17 @@ class Bench:
     ) -> RecoveryLeg:
         load = settle()
         hosts_cpu = cpu.of_groups([machine.group(self.lab.record, host) for host in self._members])
-        with hosts_cpu, memory.of_etcd(self.lab, self._survivor) as etcd, Writes(self.lab, self._members) as client:
+        with hosts_cpu, memory.of_etcd(self.lab, self._survivor) as etcd, writing(self.lab, self._members) as client:
             done = recover()
             # The bare commands may end before the client has reached the last member.
-            wait.until(lambda: all(client.times.values()), "every member has acknowledged a write", 15)
-        gaps = writes.gaps(chain(*client.times.values()), done.began, done.seconds)
-        survivor_gaps = writes.gaps(client.times[self._survivor], done.began, done.seconds)
+            wait.until(
+                lambda: all(acknowledged_at(client, host) for host in self._members),
+                "every member has acknowledged a write",
+                15,
+            )
+        times = {host: acknowledged_at(client, host) for host in self._members}
+        gaps = writes.gaps(chain(*times.values()), done.began, done.seconds)
+        survivor_gaps = writes.gaps(times[self._survivor], done.began, done.seconds)
         _, first_write = gaps[0]
         if not (serving := etcd.peak(since=done.began + first_write)):
             raise LabError(f"found no process of etcd.service on {self._survivor.name}")
@@ -148,7 +153,7 @@ class Bench:
             without_writes=sum(length for _, length in gaps),
             gaps=gaps,
             survivor_without_writes=sum(length for _, length in survivor_gaps),
-            full_membership=writes.full_membership(client.times.values(), done.began),
+            full_membership=writes.full_membership(times.values(), done.began),
             etcd_memory=etcd.peak(),
             etcd_memory_serving=serving,
             data_errors=self._verify([*earlier, *client.acknowledged], bumps=bumps),
@@ -193,7 +198,7 @@ class Bench:
 
     def _cut_power_under_load(self, lost: list[Host]) -> list[Write]:
         lab, survivor = self.lab, self._survivor
-        with Writes(lab, [survivor] * WRITERS, every=0) as load:
+        with writing(lab, [survivor] * WRITERS, every=0) as load:
             wait.until(lambda: len(load.acknowledged) >= 500, "500 writes are acknowledged", 60)
             lab.power_off(*lab.hosts)
         lab.boot(survivor)
@@ -206,7 +211,7 @@ class Bench:
             every=0.5,
         )
         lab.boot(*lost, wipe=True)
-        return load.acknowledged
+        return list(load.acknowledged)
 
     def _verify(self, acknowledged: list[Write], *, bumps: bool) -> tuple[str, ...]:
         """Require a healthy cluster at full membership, and describe what is wrong with its data."""

@@ -4,14 +4,14 @@ from __future__ import annotations
 
 import itertools
 import os
-import threading
 import time
 from collections.abc import Iterable, Sequence
 from contextlib import closing
 
 from lab import Lab, LabError
+from lab.load import Load, Writes
 from lab.spec import Host
-from lab.writer import Write
+from lab.writer import write_key
 
 PREFIX = "/bench/client/"
 EVERY, RETRY = 0.1, 0.05
@@ -22,41 +22,22 @@ GAP = 0.5
 """More seconds than this between two acknowledgements, by any members, count as time without writes."""
 
 
-class Writes:
-    """A context manager that keeps writing new keys in the background, over one connection per entry of `hosts`."""
+def writing(lab: Lab, hosts: Sequence[Host], every: float = EVERY) -> Load:
+    """Return a load that writes new keys, over one connection per entry of `hosts`."""
+    return Load([_write_to(lab, host) for host in hosts], every, pause_after_error=RETRY)
 
-    def __init__(self, lab: Lab, hosts: Sequence[Host], every: float = EVERY) -> None:
-        self.acknowledged: list[Write] = []
-        self.times: dict[Host, list[float]] = {host: [] for host in hosts}
-        """The Unix time of each acknowledgement, by member."""
-        self._lab, self._every = lab, every
-        self._ended = threading.Event()
-        self._threads = [threading.Thread(target=self._write, args=(host,), daemon=True) for host in hosts]
 
-    def __enter__(self) -> Writes:
-        for thread in self._threads:
-            thread.start()
-        return self
+def _write_to(lab: Lab, host: Host) -> Writes:
+    prefix = f"{PREFIX}{os.urandom(4).hex()}/"
+    with closing(lab.client(host, PATIENCE)) as client:
+        for number in itertools.count():
+            yield write_key(client, f"{prefix}{number}", "1")
 
-    def __exit__(self, *_: object) -> None:
-        self._ended.set()
-        for thread in self._threads:
-            thread.join()
 
-    def _write(self, host: Host) -> None:
-        prefix = f"{PREFIX}{os.urandom(4).hex()}/"
-        with closing(self._lab.client(host, PATIENCE)) as client:
-            for number in itertools.count():
-                key, pause = f"{prefix}{number}", self._every
-                try:
-                    revision = client.put(key.encode(), b"1")
-                except LabError:
-                    pause = RETRY
-                else:
-                    self.times[host].append(time.time())
-                    self.acknowledged.append(Write(key, "1", revision, host.address))
-                if self._ended.wait(pause):
-                    return
+def acknowledged_at(load: Load, host: Host) -> list[float]:
+    """Return the Unix time of each acknowledgement by a host's member."""
+    offset = time.time() - time.monotonic()
+    return [write.ended + offset for write in load.acknowledged if write.endpoint == host.address]
 
 
 def gaps(times: Iterable[float], began: float, seconds: float) -> tuple[tuple[float, float], ...]:

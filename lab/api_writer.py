@@ -3,14 +3,16 @@
 from __future__ import annotations
 
 import contextlib
+import itertools
 import os
-import threading
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 
-from lab import kubernetes, wait
+from lab import kubernetes
 from lab.errors import LabError
 from lab.hosts import LabHosts
+from lab.load import Load, Writes
 from lab.spec import Host
+from lab.writer import Write
 
 Objects = dict[str, tuple[str, int]]
 """The value and resource version of ConfigMaps, by name."""
@@ -20,27 +22,31 @@ Objects = dict[str, tuple[str, int]]
 def load(lab: LabHosts, host: Host, at_least: int) -> Iterator[Objects]:
     """Keep writing through one API server during the block, which begins after `at_least` acknowledged writes.
 
-    Yields the acknowledged objects. They are complete when the block has ended.
+    Yields a dictionary that gets the acknowledged objects when the block ends.
     """
     acknowledged: Objects = {}
-    ended = threading.Event()
-
-    def write() -> None:
-        number = 0
-        with contextlib.closing(kubernetes.api(lab, host)) as client:
-            while not ended.wait(0.02):
-                name, value, number = f"rehearsal-{number:06d}", os.urandom(8).hex(), number + 1
-                with contextlib.suppress(LabError):
-                    acknowledged[name] = (value, client.create_config_map(name, value))
-
-    thread = threading.Thread(target=write)
-    thread.start()
-    try:
-        wait.until(lambda: len(acknowledged) >= at_least, f"{at_least} API writes are acknowledged", within=120)
+    with Load([config_map_writes(lab, host, "rehearsal-")], pause=0.02) as running:
+        running.wait_for(at_least, within=120)
         yield acknowledged
-    finally:
-        ended.set()
-        thread.join()
+    acknowledged.update(as_objects(running.acknowledged))
+
+
+def config_map_writes(lab: LabHosts, host: Host, prefix: str, timeout: float = 5) -> Writes:
+    """Create numbered ConfigMaps through one API server. A write's key is the name, and its revision the version."""
+    with contextlib.closing(kubernetes.api(lab, host, timeout=timeout)) as client:
+        for number in itertools.count():
+            name = f"{prefix}{number}"
+            value = os.urandom(8).hex()
+            try:
+                write = Write(name, value, client.create_config_map(name, value), host.address)
+            except LabError as error:
+                write = Write(name, value, None, host.address, str(error))
+            yield write
+
+
+def as_objects(writes: Iterable[Write]) -> Objects:
+    """Return the ConfigMaps whose creation was acknowledged."""
+    return {write.key: (write.value, write.revision) for write in writes if write.revision is not None}
 
 
 def missing(acknowledged: Mapping[str, tuple[str, int]], listed: Mapping[str, tuple[str, int]]) -> list[str]:

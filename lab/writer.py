@@ -36,6 +36,11 @@ class Write:
     endpoint: str
     error: str = ""
 
+    @staticmethod
+    def unsent(endpoint: str, error: LabError) -> Write:
+        """Return a write that failed before it had a key, because the client could not connect or log in."""
+        return Write("", "", None, endpoint, str(error))
+
 
 class Writer:
     """A client that writes to the members in turn and records each result."""
@@ -70,8 +75,11 @@ class Writer:
 
 def write_numbered(client: Client, prefix: str, number: int) -> Write:
     """Write one key, with a value that no other write has. `VALUE` matches that value."""
-    key = f"{prefix}{number:06d}"
-    value = f"value {number} {os.urandom(8).hex()}"
+    return write_key(client, f"{prefix}{number:06d}", f"value {number} {os.urandom(8).hex()}")
+
+
+def write_key(client: Client, key: str, value: str) -> Write:
+    """Write one key, and return the outcome instead of raising LabError."""
     try:
         return Write(key, value, client.put(key.encode(), value.encode()), client.address)
     except LabError as error:

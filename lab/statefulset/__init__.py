@@ -12,10 +12,21 @@ from __future__ import annotations
 
 from lab.statefulset.deployment import deploy
 from lab.statefulset.etcd import Etcd
-from lab.statefulset.load import writing
+from lab.statefulset.load import find_lost_writes, writing
 from lab.statefulset.manifests import Manifest
 from lab.statefulset.namespace import Namespace
 from lab.statefulset.options import FLAVOURS, PASSWORD, Options
 from lab.workloads import TOOLS_IMAGE
 
-__all__ = ["FLAVOURS", "PASSWORD", "TOOLS_IMAGE", "Etcd", "Manifest", "Namespace", "Options", "deploy", "writing"]
+__all__ = [
+    "FLAVOURS",
+    "PASSWORD",
+    "TOOLS_IMAGE",
+    "Etcd",
+    "Manifest",
+    "Namespace",
+    "Options",
+    "deploy",
+    "find_lost_writes",
+    "writing",
+]

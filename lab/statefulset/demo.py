@@ -13,7 +13,7 @@ from lab.errors import LabError
 from lab.statefulset import faults
 from lab.statefulset.deployment import deploy
 from lab.statefulset.etcd import Etcd
-from lab.statefulset.load import writing
+from lab.statefulset.load import find_lost_writes, writing
 from lab.statefulset.namespace import Namespace
 from lab.statefulset.options import Options
 from lab.statefulset.past import InStatefulSet
@@ -75,7 +75,7 @@ def break_and_recover(lab: Lab, say: Callable[[str], None], run: Callable[[list[
                 say(f"\n{command[0]} ended with exit code {code}: see its last lines above.")
                 return code
 
-    wrong = load.missing()
+    wrong = find_lost_writes(etcd, load)
     expected = etcd.read_all(0) | before
     for member in etcd.members:
         held = etcd.read_all(member)

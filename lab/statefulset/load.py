@@ -1,71 +1,46 @@
-"""A client that writes in the background and records what etcd acknowledges."""
+"""Write to a StatefulSet in the background, and find the acknowledged writes that it has lost."""
 
 from __future__ import annotations
 
 import itertools
-import os
-import threading
-from collections.abc import Iterator
-from concurrent.futures import ThreadPoolExecutor
-from contextlib import closing, contextmanager
+from contextlib import closing
 
 from lab import writer
 from lab.errors import LabError
+from lab.load import Load, Writes
 from lab.statefulset.etcd import Etcd
 from lab.writer import Write
 
-
-class Load:
-    """The writes of one client. It stays with a member until a request fails, and then tries the next.
-
-    Attributes:
-        acknowledged: the writes that etcd has acknowledged, in order.
-        errors: the message of each failed connection or write.
-    """
-
-    def __init__(self, etcd: Etcd) -> None:
-        self.acknowledged: list[Write] = []
-        self.errors: list[str] = []
-        self._etcd = etcd
-
-    def missing(self) -> list[str]:
-        """Describe each acknowledged write that a member lacks. The cluster must be whole."""
-        acknowledged = list(self.acknowledged)
-        self._etcd.wait_whole()
-        lost = []
-        for member in self._etcd.members:
-            for line in writer.missing(acknowledged, self._etcd.read_all(member, "/load/")):
-                lost.append(f"etcd-{member}: {line}")
-        return lost
-
-    def write_until(self, finished: threading.Event, every: float) -> None:
-        """Write a new key every `every` seconds until the event is set."""
-        for member in itertools.cycle(self._etcd.members):
-            try:
-                self._write_through(member, finished, every)
-            except LabError as error:
-                self.errors.append(str(error))
-            if finished.wait(0.5):
-                return
-
-    def _write_through(self, member: int, finished: threading.Event, every: float) -> None:
-        with closing(self._etcd.client(member, timeout=3)) as client:
-            while not finished.wait(every):
-                value = os.urandom(8).hex()
-                key = f"/load/{value}"
-                revision = client.put(key.encode(), value.encode())
-                self.acknowledged.append(Write(key, value, revision, f"etcd-{member}"))
+_PREFIX = "/load/"
 
 
-@contextmanager
-def writing(etcd: Etcd, every: float = 0.1) -> Iterator[Load]:
-    """Write keys below /load/ for as long as the block runs."""
-    load = Load(etcd)
-    finished = threading.Event()
-    with ThreadPoolExecutor(max_workers=1) as pool:
-        thread = pool.submit(load.write_until, finished, every)
+def writing(etcd: Etcd) -> Load:
+    """Return the load of one client. It stays with a member until a request fails, and then tries the next."""
+    return Load([_write_with_failover(etcd)], pause=0.1, pause_after_error=0.5)
+
+
+def find_lost_writes(etcd: Etcd, load: Load) -> list[str]:
+    """Describe each acknowledged write that a member lacks. The cluster must be whole."""
+    acknowledged = load.acknowledged
+    etcd.wait_whole()
+    lost = []
+    for member in etcd.members:
+        for line in writer.missing(acknowledged, etcd.read_all(member, _PREFIX)):
+            lost.append(f"etcd-{member}: {line}")
+    return lost
+
+
+def _write_with_failover(etcd: Etcd) -> Writes:
+    numbers = itertools.count()
+    for member in itertools.cycle(etcd.members):
         try:
-            yield load
-        finally:
-            finished.set()
-        thread.result()
+            client = etcd.client(member, timeout=3)
+        except LabError as error:
+            yield Write.unsent(f"etcd-{member}", error)
+            continue
+        with closing(client):
+            for number in numbers:
+                write = writer.write_numbered(client, _PREFIX, number)
+                yield write
+                if write.revision is None:
+                    break

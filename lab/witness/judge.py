@@ -21,9 +21,10 @@ from pathlib import Path
 
 from lab import wait, writer
 from lab.errors import LabError
+from lab.load import TimedWrite
 from lab.witness.account import Seen, judge_account, read_stated_loss
 from lab.witness.changes import Change, Changes, read_traces
-from lab.witness.load import Acknowledged, Load
+from lab.witness.load import writing
 from lab.witness.looks import Accounts, Look, look_at_members
 from lab.witness.loss import MISSING, AbsentWrite, is_admitted
 from lab.witness.scene import Scene
@@ -98,10 +99,10 @@ class Witness:
     def __init__(self, scene: Scene) -> None:
         """Take the first look. Raises LabError unless the cluster serves."""
         self.scene = scene
-        self._load = Load()
+        self._key_numbers = itertools.count()
         self._has_consent = False
         self._past: list[Write] = []
-        self._own: list[Acknowledged] = []
+        self._own: list[TimedWrite] = []
         self._changes: Changes | None = None
         self._traces_on_disk: set[bytes] = set()
         self._excused: dict[bytes, AbsentWrite] = {}
@@ -136,9 +137,9 @@ class Witness:
 
     def write(self) -> None:
         """Write one key to each member between two runs, so that a restore of an earlier backup has something to lose."""
-        with self._load.writing(self.scene) as acknowledged:
+        with writing(self.scene, self._key_numbers) as load:
             pass
-        self._own += acknowledged
+        self._own += load.acknowledged
 
     @contextmanager
     def changing_keys(self, list_member_files: Callable[[], Iterable[Path]]) -> Iterator[Changes]:
@@ -177,11 +178,12 @@ class Witness:
         before = look_at_members(self.scene)
         other_etcd = self.scene.describe_other_etcd()
         backups = _read_backups(self.scene.list_backups())
-        with self._load.writing(self.scene) as acknowledged:
+        with writing(self.scene, self._key_numbers) as load:
             began = time.monotonic()
             yield run
             ended = time.monotonic()
-        write_times = [entry.time for entry in acknowledged]
+        acknowledged = load.acknowledged
+        write_times = [write.ended for write in acknowledged]
         pause = find_longest_pause(write_times, ended)
         # A killed run may have stopped a member that it was about to start.
         must_serve = list(before) if run.exit >= 0 else []
@@ -221,7 +223,7 @@ class Witness:
         self,
         run: Run,
         stopped_at: float,
-        acknowledged: list[Acknowledged],
+        acknowledged: list[TimedWrite],
         before: dict[str, Look],
         after: dict[str, Look],
     ) -> list[str]:
@@ -257,12 +259,12 @@ class Witness:
     def _forgive(self, look: Look, stopped_at: float) -> None:
         """Forget the lost writes that were acknowledged before the cluster stopped. Its later writes must stay."""
         expected = []
-        for entry in self._own:
-            key = entry.write.key.encode()
-            if entry.time > stopped_at or key in look.keys:
-                expected.append(entry)
+        for write in self._own:
+            key = write.key.encode()
+            if write.ended > stopped_at or key in look.keys:
+                expected.append(write)
             else:
-                self._excused[key] = AbsentWrite(entry.write.key, MISSING, entry.time)
+                self._excused[key] = AbsentWrite(write.key, MISSING, write.ended)
         self._own = expected
         if look.accounts == self._past_accounts:
             self._accounts = look.accounts
@@ -309,7 +311,7 @@ class Witness:
             if present != expected:
                 losses.append(f"{name}: it was {expected}, and is now {present}")
         losses += self._find_lost_changes(look)
-        return losses + writer.missing([*self._past, *(entry.write for entry in self._own)], look.keys)
+        return losses + writer.missing([*self._past, *self._own], look.keys)
 
     def _judge_backups(self, before: dict[Path, set[bytes]]) -> Iterator[str]:
         after = _read_backups(self.scene.list_backups())

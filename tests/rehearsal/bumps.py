@@ -2,11 +2,8 @@
 
 from __future__ import annotations
 
-import threading
-from collections.abc import Iterator
-from contextlib import contextmanager, suppress
-
-from lab import Lab, LabError
+from lab import Lab
+from lab.load import Load, numbered_writes
 from requorum.etcd.bump import MARGIN
 from tests.rehearsal.restores import put
 from tests.rehearsal.runbook_runs import Done, assert_outcome
@@ -48,25 +45,14 @@ def bumps_on(lab: Lab, host: str) -> int:
     return write_pods(lab, host, 1) // MARGIN
 
 
-@contextmanager
-def writing(lab: Lab) -> Iterator[dict[bytes, int]]:
-    """Write to the survivor without pause, and yield the acknowledged keys with their revisions."""
-    acknowledged, ended, client = dict[bytes, int](), threading.Event(), lab.client(SURVIVOR, timeout=1)
+def writing(lab: Lab) -> Load:
+    """Return a client that writes to the survivor so often that it is among the first to be served."""
+    return Load([numbered_writes(lab, [SURVIVOR], "/during/", timeout=1)], pause=0.01)
 
-    def write() -> None:
-        while not ended.wait(0.01):
-            key = b"/during/%06d" % len(acknowledged)
-            with suppress(LabError):
-                acknowledged[key] = client.put(key, b"acknowledged")
 
-    thread = threading.Thread(target=write)
-    thread.start()
-    try:
-        yield acknowledged
-    finally:
-        ended.set()
-        thread.join()
-        client.close()
+def lowest_revision(load: Load) -> int:
+    """Return the lowest revision that a client was told. Raises ValueError if no write was acknowledged."""
+    return min(write.revision for write in load.writes if write.revision is not None)
 
 
 def assert_recovered(done: Done, verdict: str, *says: str) -> None:

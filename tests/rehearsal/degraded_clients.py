@@ -7,8 +7,8 @@ import time
 from pathlib import Path
 
 from lab import Lab, writer
+from tests.rehearsal.loads import longest_wait, steady_load, unexpected_errors
 from tests.rehearsal.runbook_runs import Done, assert_outcome, run
-from tests.rehearsal.steady_load import SteadyLoad, errors, longest_wait, unexpected_errors
 
 
 def term(lab: Lab, host: str) -> int:
@@ -27,22 +27,23 @@ class Clients:
 
     def __init__(self, lab: Lab, gone: list[str]) -> None:
         self.lab, self.left = lab, others(lab, gone)
-        self.load = SteadyLoad(lab, self.left)
+        self.load = steady_load(lab, self.left)
 
     def lose(self, gone: list[str], how: str) -> None:
         """Break hosts under load, and assert that the clients see no more than a leader change."""
         self.lab.break_hosts(gone, how)
         self.lab.wait_healthy(self.left)
-        self.load.wait_for(20)
-        assert unexpected_errors(self.load.puts) == []
+        self.load.wait_for_each(20)
+        assert unexpected_errors(self.load.failed) == []
 
     def run(self, *arguments: str, verdict: str, inventory: Path | None = None, says: list[str]) -> Done:
         """Run the runbook and assert that no write fails, except during an election that etcd starts by itself."""
         before, began = term(self.lab, self.left[0]), time.monotonic()
         done = run(self.lab, *arguments, inventory=inventory)
-        self.load.wait_for(20)
-        during = [one for one in self.load.puts if one.ended >= began]
-        failed, elected = errors(during), term(self.lab, self.left[0]) != before
+        self.load.wait_for_each(20)
+        during = [write for write in self.load.writes if write.ended >= began]
+        failed = [write for write in during if write.revision is None]
+        elected = term(self.lab, self.left[0]) != before
         print(
             f"\n{verdict}: {done.seconds:.0f} s, {len(during)} writes, {len(failed)} errors, the slowest took "
             f"{longest_wait(during):.2f} s, {'an election' if elected else 'no election'}"
@@ -50,7 +51,7 @@ class Clients:
         assert_outcome(done, exit=0, outcome="recovered", verdict=verdict, says=says)
         assert "test_force_new_cluster" not in done.journal.read_text(encoding="utf-8")
         if elected:
-            assert unexpected_errors(during) == []
+            assert unexpected_errors(failed) == []
         else:
             assert failed == []
         return done
@@ -59,12 +60,8 @@ class Clients:
         """Assert that the members are equal and have every acknowledged write at its revision. Stop the load first."""
         wanted = [host.short for host in self.lab.hosts] if hosts is None else hosts
         self.lab.wait_healthy(wanted, within=15)
-        acknowledged = [one for one in self.load.puts if one.revision is not None]
+        acknowledged = self.load.acknowledged
         assert len(acknowledged) > 200
         for host in wanted:
-            stored = writer.read_all(self.lab, host)
-            for one in acknowledged:
-                found = stored.get(one.key.encode())
-                assert found is not None, f"{one} is lost on {host}"
-                assert (found.value.decode(), found.mod_revision) == (one.value, one.revision), one
+            assert writer.missing(acknowledged, writer.read_all(self.lab, host)) == [], host
         assert writer.differences(self.lab, wanted) == []

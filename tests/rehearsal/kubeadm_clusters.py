@@ -2,17 +2,16 @@
 
 from __future__ import annotations
 
-import itertools
 import json
 import os
-import threading
 import time
 from collections.abc import Iterable, Mapping, Sequence
 from contextlib import closing
-from dataclasses import dataclass
 
-from lab import Lab, LabError, kubernetes, wait, writer
+from lab import Lab, kubernetes, wait, writer
+from lab.api_writer import Objects, config_map_writes
 from lab.kubelet import MANIFESTS
+from lab.load import Load
 from lab.parallel import in_parallel
 from lab.spec import KUBERNETES_VERSIONS, Host
 from tests.real_etcd.tail_oracle import keys_in_log
@@ -23,57 +22,11 @@ VERSION = os.environ.get("REQUORUM_KUBERNETES") or KUBERNETES_VERSIONS[-1]
 PREFIX = "/registry/configmaps/default/"
 COMPONENTS = ("etcd", "kube-apiserver", "kube-controller-manager", "kube-scheduler")
 
-Objects = dict[str, tuple[str, int]]
-"""The value and resource version of ConfigMaps, by name."""
 
-
-@dataclass(frozen=True, slots=True)
-class Created:
-    """A ConfigMap whose creation was acknowledged."""
-
-    name: str
-    value: str
-    version: int
-    began: float
-    """When the request was sent, by `time.monotonic`."""
-
-
-class ApiLoad:
-    """A context manager in which one client per API server keeps creating ConfigMaps."""
-
-    def __init__(self, lab: Lab, timeout: float = 2) -> None:
-        self._timeout = timeout
-        self.failures: list[str] = []
-        self.acknowledged: list[Created] = []
-        self._ended = threading.Event()
-        self._threads = [threading.Thread(target=self._write, args=(lab, host)) for host in lab.hosts]
-
-    def __enter__(self) -> ApiLoad:
-        for thread in self._threads:
-            thread.start()
-        return self
-
-    def __exit__(self, *_: object) -> None:
-        self._ended.set()
-        for thread in self._threads:
-            thread.join()
-
-    def wait_for(self, count: int) -> None:
-        """Wait until `count` more writes are acknowledged."""
-        wanted = len(self.acknowledged) + count
-        wait.until(lambda: len(self.acknowledged) >= wanted, f"{count} more API writes are acknowledged", 60)
-
-    def _write(self, lab: Lab, host: Host) -> None:
-        numbers, pause = itertools.count(), 0.0
-        with closing(kubernetes.api(lab, host, timeout=self._timeout)) as client:
-            while not self._ended.wait(pause):
-                name, value, began = f"load-{host.index}-{next(numbers)}", os.urandom(8).hex(), time.monotonic()
-                try:
-                    self.acknowledged.append(Created(name, value, client.create_config_map(name, value), began))
-                    pause = 0.05
-                except LabError as error:
-                    self.failures.append(str(error))
-                    pause = 0.3
+def api_load(lab: Lab, timeout: float = 2) -> Load:
+    """Return one client per API server, which keeps creating ConfigMaps."""
+    clients = [config_map_writes(lab, host, f"load-{host.index}-", timeout) for host in lab.hosts]
+    return Load(clients, pause=0.05, pause_after_error=0.3)
 
 
 def create(lab: Lab, host: str | Host, prefix: str, count: int = 10) -> Objects:

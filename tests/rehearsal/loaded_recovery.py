@@ -7,15 +7,16 @@ import time
 from pathlib import Path
 
 from lab import Lab, writer
+from lab.load import TimedWrite
 from lab.witness.loss import MISSING, AbsentWrite, describe_loss, is_admitted, judge_loss
-from tests.rehearsal.client_load import LEASED, V2, Load, Sent
+from tests.rehearsal.loads import LEASED, V2, mixed_load
 from tests.rehearsal.power_loss import Pattern, lose, oracle, without_leader
 from tests.rehearsal.runbook_runs import SEED, Done, assert_outcome, declared_lost, left_behind, run
 from tests.rehearsal.v2_clients import served
 
 
 def recover_under_load(lab: Lab, pattern: Pattern, rng: random.Random, tmp_path: Path) -> None:
-    with Load(lab, 6, rng) as load:
+    with mixed_load(lab, 6, rng) as load:
         load.wait_for(rng.randrange(100, 300))
         remaining = lose(lab, pattern, load)
         gone_at = time.monotonic()
@@ -31,7 +32,7 @@ def recover_under_load(lab: Lab, pattern: Pattern, rng: random.Random, tmp_path:
     lab.wait_healthy(wanted, within=30)
     found = writer.read_all(lab, survivor)
 
-    acknowledged = [one for one in load.sent if one.revision is not None and not one.key.startswith(LEASED)]
+    acknowledged = [one for one in load.writes if one.revision is not None and not one.key.startswith(LEASED)]
     before = [one for one in acknowledged if one.began < gone_at]
     promised = [one for one in before if one.key in expected.keys]
     after = [one for one in acknowledged if one.began >= gone_at]
@@ -58,7 +59,7 @@ def recover_under_load(lab: Lab, pattern: Pattern, rng: random.Random, tmp_path:
     kept_keys = {key.decode() for key in found}
     if lab.record.spec.v2:
         kept_keys |= served(lab, lab.host(survivor)).keys()
-    _assert_true_loss(done, load.sent, kept_keys)
+    _assert_true_loss(done, load.writes, kept_keys)
 
     # Every key must match the prediction at its revision, so no entry was applied twice or unexpectedly.
     client = lab.client(survivor)
@@ -72,7 +73,7 @@ def recover_under_load(lab: Lab, pattern: Pattern, rng: random.Random, tmp_path:
         assert left_behind(lab) == []
 
 
-def _assert_true_loss(done: Done, sent: list[Sent], kept_keys: set[str]) -> None:
+def _assert_true_loss(done: Done, sent: list[TimedWrite], kept_keys: set[str]) -> None:
     """Assert that the run has admitted each lost write, and that the witness's rules accept what it states."""
     absent = []
     for write in sent:

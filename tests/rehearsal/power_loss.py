@@ -10,6 +10,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from lab import Lab, wait
+from lab.load import Load
 from lab.parallel import in_parallel
 from lab.spec import Host
 from requorum.etcd.storage.backend import read_image
@@ -21,7 +22,6 @@ from tests.real_etcd.tail_host import LocalHost, facts_of, read
 from tests.real_etcd.tail_images import KINDS, Newest
 from tests.real_etcd.tail_images import commit_below as commit_below
 from tests.real_etcd.tail_oracle import begins_with_first_entry, keys_in_log, v2_keys_in_log
-from tests.rehearsal.client_load import Load
 from tests.rehearsal.runbook_runs import Done
 from tests.stored_keys import keys_at
 from tests.unit.etcd.wal_writer import read_entries

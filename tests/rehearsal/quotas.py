@@ -5,10 +5,11 @@ from __future__ import annotations
 from contextlib import closing
 
 from lab import Lab, LabError, wait
+from lab.load import Load
 from lab.parallel import in_parallel
 from lab.writer import Write
-from tests.rehearsal.client_load import LEASED, Load
 from tests.rehearsal.hazards import write_conf
+from tests.rehearsal.loads import LEASED
 from tests.rehearsal.member_logs import assert_explained
 from tests.rehearsal.runbook_runs import Done, assert_cluster_complete, left_behind, written
 
@@ -69,6 +70,6 @@ def assert_repaired(done: Done, verdict: str, *says: str) -> None:
 
 
 def assert_complete(lab: Lab, writes: list[Write], load: Load | None = None) -> None:
-    sent = [Write(one.key, one.value, one.revision, "") for one in (load.sent if load else ()) if LEASED not in one.key]
+    sent = [write for write in (load.writes if load else ()) if LEASED not in write.key]
     assert_cluster_complete(lab, [*writes, *sent])
     assert left_behind(lab) == []

@@ -14,10 +14,11 @@ import pytest
 import yaml
 
 from lab import Lab, masters, pods, wait
-from tests.rehearsal.client_load import Load
+from lab.load import Load
 from tests.rehearsal.conftest import Labs
 from tests.rehearsal.hazards import empty, put, reissue_certificates, start, stop, write_conf
 from tests.rehearsal.killed_runs import changes
+from tests.rehearsal.loads import mixed_load
 from tests.rehearsal.quotas import RAISED, assert_complete, assert_quota, out_of_space
 from tests.rehearsal.runbook_runs import Done, run, written
 
@@ -35,11 +36,11 @@ def delay_starts(lab: Lab, host: str, settings: str = "") -> None:
 @contextmanager
 def without_pause(lab: Lab, first: int = 10) -> Iterator[Load]:
     """Keep writing to all members, and require that writes never stop for as long as a delayed start takes."""
-    with Load(lab, 2, random.Random(1)) as load:
+    with mixed_load(lab, 2, random.Random(1)) as load:
         load.wait_for(first)
         yield load
         ended = time.monotonic()
-    times = sorted([ended, *(one.began for one in load.sent if one.revision is not None)])
+    times = sorted([ended, *(write.began for write in load.acknowledged)])
     longest = max(later - earlier for earlier, later in pairwise(times))
     print(f"The longest gap between {len(times) - 1} acknowledged writes was {longest:.2f} s.")
     assert longest < SLOW_START - 1

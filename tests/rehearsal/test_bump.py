@@ -18,6 +18,7 @@ from tests.rehearsal.bumps import (
     assert_recovered,
     bumps_on,
     lose_ahead_of_survivor,
+    lowest_revision,
     watch,
     write_pods,
     writing,
@@ -62,14 +63,13 @@ def test_watcher_is_told_after_a_forced_start(labs: Labs, tmp_path: Path) -> Non
     assert_outcome(planned, exit=0, outcome="plan", verdict="lost", says=[ANNOUNCED, "compacted revision by"])
 
     starts = int(lab.run(SURVIVOR, COUNT_STARTS).stdout)
-    with writing(lab) as acknowledged:
+    with writing(lab) as load:
         done = run(lab, inventory=inventory)
     assert done.exit == 0, done.output
-    assert min(acknowledged.values()) > MARGIN, "a client was served before the bump"
+    assert lowest_revision(load) > MARGIN, "a client was served before the bump"
     assert "not fully compared" not in done.flat
     assert int(lab.run(SURVIVOR, COUNT_STARTS).stdout) == starts + 1
-    kept = writer.read_all(lab, SURVIVOR)
-    assert {key: kept[key].mod_revision for key in acknowledged if key in kept} == acknowledged
+    assert writer.missing(load.acknowledged, writer.read_all(lab, SURVIVOR)) == []
     assert COMPACTED in watch(lab, SURVIVOR, seen)
 
     assert_old_members_exit(lab)
@@ -266,8 +266,8 @@ def test_container_never_serves_the_old_revision(labs: Labs, tmp_path: Path) -> 
     write_pods(lab, SURVIVOR, 1)
     writes = written(lab, 20)
     lab.break_hosts(LOST, "dead")
-    with writing(lab) as acknowledged:
+    with writing(lab) as load:
         done = run(lab, inventory=declared_lost(lab, LOST, tmp_path / "lost.yaml"))
     assert_recovered(done, "lost", "The revision was bumped")
-    assert min(acknowledged.values()) > MARGIN
+    assert lowest_revision(load) > MARGIN
     assert_cluster_complete(lab, writes, [SURVIVOR])

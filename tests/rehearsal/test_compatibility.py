@@ -17,7 +17,7 @@ from requorum.audit.integrity.verify import Status
 from requorum.etcd.bump import MARGIN
 from tests.encrypted_backups import new_key
 from tests.rehearsal import data_only
-from tests.rehearsal.bumps import COMPACTED, SURVIVOR, bumps_on, lose_ahead_of_survivor, watch, writing
+from tests.rehearsal.bumps import COMPACTED, SURVIVOR, bumps_on, lose_ahead_of_survivor, lowest_revision, watch, writing
 from tests.rehearsal.conftest import Labs
 from tests.rehearsal.hazards import (
     empty,
@@ -218,10 +218,10 @@ def test_a_plan_of_the_release_keeps_its_early_bump(lab3: Lab, release: Release,
     inventory = declared_lost(lab3, LOST, tmp_path / "lost.yaml")
     plan = release.run(lab3, "--plan", inventory=inventory).folder / "plan.json"
     assert "test_force_and_bump_copy" in plan.read_text(encoding="utf-8")
-    with writing(lab3) as acknowledged:
+    with writing(lab3) as load:
         done = run(lab3, f"--plan-file={plan}", inventory=inventory)
     assert_outcome(done, exit=0, outcome="recovered", verdict="lost", says=["are as planned"])
-    assert min(acknowledged.values()) > MARGIN, "a client was served before the bump"
+    assert lowest_revision(load) > MARGIN, "a client was served before the bump"
     assert COMPACTED in watch(lab3, SURVIVOR, seen)
     assert_cluster_complete(lab3, writes, [SURVIVOR])
     assert bumps_on(lab3, SURVIVOR) == 1

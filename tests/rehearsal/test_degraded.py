@@ -28,7 +28,6 @@ from tests.rehearsal.runbook_runs import (
     run,
     written,
 )
-from tests.rehearsal.steady_load import errors
 
 Labs = Callable[..., Lab]
 
@@ -196,13 +195,13 @@ def test_a_stopped_member_that_was_declared_lost(labs: Labs, tmp_path: Path) -> 
     inventory = declared_lost(lab, gone, tmp_path / "inventory.yaml")
     with clients.load:
         lab.break_hosts(gone, "stopped")
-        clients.load.wait_for(20)
+        clients.load.wait_for_each(20)
         members = lab.etcdctl(clients.left[0], "member list").stdout
         lab.run(gone[0], "chown -R root: /var/lib/etcd/member")
         kill_at(lab, f"test_correct_owner[{lab.host(gone[0]).name}] change 1")
         clients.run(verdict="unfinished", inventory=inventory, says=["etcd will be started", "3 of 3 members"])
         assert lab.etcdctl(gone[0], "member list").stdout == members
-    assert errors(clients.load.puts) == []
+    assert clients.load.failed == []
     clients.assert_no_write_lost()
 
 

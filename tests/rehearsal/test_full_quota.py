@@ -10,12 +10,12 @@ import pytest
 
 from lab import Lab, kubernetes, wait, writer
 from lab.kubelet import MANIFESTS
-from tests.rehearsal.client_load import Load
 from tests.rehearsal.conftest import Labs
 from tests.rehearsal.following import ask, follow
 from tests.rehearsal.hazards import LOST, assert_never_forced, empty, refused
 from tests.rehearsal.killed_runs import changes
 from tests.rehearsal.kubeadm_clusters import VERSION, assert_control_plane, create
+from tests.rehearsal.loads import mixed_load
 from tests.rehearsal.quotas import (
     QUOTA,
     RAISED,
@@ -42,7 +42,7 @@ def test_old_revisions_are_dropped_with_quorum(labs: Labs, release: str) -> None
     kill_after(lab, "SaveSnapshot")
     assert_repaired(run(lab, "--abort"), "restartable", "ABORTED")
     started = metric(lab, "process_start_time_seconds")
-    with Load(lab, 1, random.Random(1)) as load:
+    with mixed_load(lab, 1, random.Random(1)) as load:
         kill_after(lab, "Defragment")
         assert_outcome(run(lab, "--abort"), exit=6, outcome="refused", verdict="restartable", says=["[abort-too-late]"])
         done = run(lab)
@@ -99,7 +99,7 @@ def test_quota_is_raised_after_a_forced_start(lab3: Lab) -> None:
 
 def test_quota_of_a_healthy_cluster_is_raised_in_any_layout(labs: Labs) -> None:
     lab = labs(layout="mixed", release="trixie")
-    with Load(lab, 1, random.Random(1)) as load:
+    with mixed_load(lab, 1, random.Random(1)) as load:
         load.wait_for(10)
         assert_repaired(run(lab, "--quota", "9GiB"), "unfinished", "REPAIRED")
         load.wait_for(10)

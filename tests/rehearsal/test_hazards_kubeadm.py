@@ -9,10 +9,11 @@ from pathlib import Path
 import pytest
 
 from lab import Lab, kubernetes, wait
+from lab.api_writer import as_objects
 from requorum.etcd.bump import MARGIN
 from tests.rehearsal.conftest import Labs
 from tests.rehearsal.hazards import edited
-from tests.rehearsal.kubeadm_clusters import VERSION, ApiLoad, assert_control_plane, create, isolate, resume_watch
+from tests.rehearsal.kubeadm_clusters import VERSION, api_load, assert_control_plane, create, isolate, resume_watch
 from tests.rehearsal.runbook_runs import Done, assert_outcome, run
 from tests.stored_keys import keys_at
 
@@ -97,11 +98,11 @@ def test_first_node_survives_behind_and_the_last_restores_the_quorum(lab: Lab) -
     lab.boot(SECOND, LAST, wipe=True)
     lab.wait_healthy([FIRST, LAST])
     kubernetes.wait_ready(lab, [FIRST])
-    with ApiLoad(lab) as writes:
+    with api_load(lab) as writes:
         writes.wait_for(20)
         done = run(lab)
     _assert_recovered(done, "lost", "rejoined under its old ID", "The revision was bumped")
-    assert_control_plane(lab, objects | {one.name: (one.value, one.version) for one in writes.acknowledged}, lost)
+    assert_control_plane(lab, objects | as_objects(writes.acknowledged), lost)
     assert create(lab, FIRST, "after", 1)["after-0"][1] > MARGIN
     assert resume_watch(lab, lab.host(FIRST), max(version for _, version in lost.values())) == [("ERROR", 410)]
 

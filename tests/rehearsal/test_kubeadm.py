@@ -13,6 +13,7 @@ from pathlib import Path
 import pytest
 
 from lab import Lab, checksums, kubernetes, machine, wait
+from lab.api_writer import as_objects
 from lab.kubelet import MANIFESTS
 from requorum.etcd.bump import MARGIN
 from requorum.inventory import load
@@ -22,9 +23,9 @@ from tests.rehearsal.init_runs import init_and_follow
 from tests.rehearsal.k3s_clusters import read_blocks
 from tests.rehearsal.kubeadm_clusters import (
     VERSION,
-    ApiLoad,
     KubectlWatch,
     Objects,
+    api_load,
     assert_control_plane,
     create,
     isolate,
@@ -70,7 +71,7 @@ def boot_emptied(lab: Lab) -> None:
 @pytest.mark.always
 def test_two_of_three_nodes_lose_power_and_data_under_load(lab: Lab) -> None:
     watch = KubectlWatch(lab, SURVIVOR)
-    with ApiLoad(lab) as writes:
+    with api_load(lab) as writes:
         writes.wait_for(100)
         wait.until(lambda: "load-0-10" in watch.names(), "kubectl prints the new objects", 30, 0.2)
         assert watch.is_running()
@@ -84,8 +85,8 @@ def test_two_of_three_nodes_lose_power_and_data_under_load(lab: Lab) -> None:
         assert_recovered(done, "lost", "3 of 3 members", "The revision was bumped")
         writes.wait_for(10)
 
-    before = {one.name: (one.value, one.version) for one in writes.acknowledged if one.began < lost_at}
-    after = {one.name: (one.value, one.version) for one in writes.acknowledged if one.began >= lost_at}
+    before = as_objects(write for write in writes.acknowledged if write.began < lost_at)
+    after = as_objects(write for write in writes.acknowledged if write.began >= lost_at)
     kept = {name: one for name, one in before.items() if name in in_wal}
     lost = before.keys() - in_wal
     print(
@@ -121,12 +122,12 @@ def test_healthy_cluster_is_only_read_and_a_failed_member_is_replaced(lab: Lab, 
     lab.wait_healthy(healthy)
     serving = [process_ids(lab, program, healthy) for program in ("etcd", "kube-apiserver")]
     assert_outcome(run_unchanged(lab, "--plan"), exit=0, outcome="plan", verdict="degraded")
-    with ApiLoad(lab) as writes:
+    with api_load(lab) as writes:
         done = run(lab)
     assert_recovered(done, "degraded", "3 of 3 members")
     assert [process_ids(lab, program, healthy) for program in ("etcd", "kube-apiserver")] == serving
     assert writes.acknowledged
-    assert_control_plane(lab, objects | {one.name: (one.value, one.version) for one in writes.acknowledged})
+    assert_control_plane(lab, objects | as_objects(writes.acknowledged))
 
 
 def test_backup_and_restore(lab: Lab, tmp_path: Path) -> None:

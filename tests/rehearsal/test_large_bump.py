@@ -19,7 +19,7 @@ from requorum.etcd.bump import MARGIN
 from requorum.hosts.changes import sandbox
 from requorum.hosts.procedures.bump.early_copy import SMALLEST_BYTES
 from tests.rehearsal.approvals import approve
-from tests.rehearsal.bumps import LOST, POD, SURVIVOR, assert_recovered, writing
+from tests.rehearsal.bumps import LOST, POD, SURVIVOR, assert_recovered, lowest_revision, writing
 from tests.rehearsal.conftest import Labs
 from tests.rehearsal.restores import kill_after
 from tests.rehearsal.runbook_runs import Done, assert_cluster_complete, assert_outcome, left_behind, run, written
@@ -74,14 +74,14 @@ def test_copy_is_made_in_the_background_and_no_key_is_exported(labs: Labs, tmp_p
     lab = labs(release=release)
     writes = lose_quorum(lab)
     plan = approve(lab, tmp_path / "plan.json")
-    with writing(lab) as acknowledged:
+    with writing(lab) as load:
         done = run(lab, plan)
     assert_recovered(done, "lost", BEGUN, "Keeping the uncommitted WAL entries", "are as planned")
     assert not compare(entry.record for entry in Journal(done.journal).entries()).deviations
     commands = commands_of(done)
     assert ADOPTED in commands, done.output
     assert [text for text in EXPORTS if text in commands] == []
-    assert min(acknowledged.values()) > MARGIN, "a client was served before the bump"
+    assert lowest_revision(load) > MARGIN, "a client was served before the bump"
     assert UNCOMMITTED in writer.read_all(lab, SURVIVOR)
     assert_whole(lab, writes, done)
 

@@ -3,15 +3,14 @@
 from __future__ import annotations
 
 import tarfile
-import threading
 from collections.abc import Callable
-from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
 
 from lab import Lab, kubernetes, wait, writer
 from lab.kubelet import MANIFESTS
+from lab.load import Load, numbered_writes
 from lab.parallel import in_parallel
 from tests.rehearsal.following import ask, follow
 from tests.rehearsal.hazards import LOST, assert_never_forced, empty, inventory_with_survivor, put, stop
@@ -66,30 +65,18 @@ def test_forced_member_keeps_serving_through_an_abort_and_a_resume(past3: Lab, t
     assert all(text in checked.flat for text in ("[split-history]", "[forced-by-hand]", "repairs this")), checked.output
     says = ["2 separate histories", "The survivor has every write"]
     assert_outcome(run(past3, "--plan"), exit=0, outcome="plan", verdict="unfinished", says=says)
-    client, ended = writer.Writer(past3, tmp_path / "writes.jsonl", ["etcd-0"], timeout=30), threading.Event()
-
-    def keep_writing() -> None:
-        while not ended.wait(0.1):
-            writes.extend(client.write(1, "/meanwhile/"))
-
-    with ThreadPoolExecutor(max_workers=1) as pool:
-        writing = pool.submit(keep_writing)
-        try:
-            edit = "test_remove_manual_force[etcd-0.example.com] change 1"
-            killed(past3, edit, "before")
-            aborted = run(past3, "--abort")
-            assert aborted.exit == 0, aborted.output
-            killed(past3, edit, "after")
-            assert "[abort-too-late]" in run(past3, "--abort").flat
-            killed(past3, "test_restart_survivor[etcd-0.example.com] change 1", "before")
-            assert [one for one in writes if one.error] == []  # The client knows only the member that restarts next.
-            done = run(past3)
-        finally:
-            ended.set()
-        writing.result()
-    client.close()
+    with Load([numbered_writes(past3, ["etcd-0"], "/meanwhile/", timeout=30)], pause=0.1) as load:
+        edit = "test_remove_manual_force[etcd-0.example.com] change 1"
+        killed(past3, edit, "before")
+        aborted = run(past3, "--abort")
+        assert aborted.exit == 0, aborted.output
+        killed(past3, edit, "after")
+        assert "[abort-too-late]" in run(past3, "--abort").flat
+        killed(past3, "test_restart_survivor[etcd-0.example.com] change 1", "before")
+        assert load.failed == []  # The client knows only the member that restarts next.
+        done = run(past3)
     assert_never_forced(done)
-    _assert_rebuilt(past3, done, "unfinished", writes)
+    _assert_rebuilt(past3, done, "unfinished", [*writes, *load.writes])
 
 
 def test_every_member_was_forced_and_one_takes_a_late_write(lab3: Lab, tmp_path: Path) -> None:

@@ -8,10 +8,10 @@ from tests.rehearsal.conftest import Labs
 from tests.rehearsal.degraded_clients import Clients
 from tests.rehearsal.hazards import assert_never_forced, change_a_value, healthy_with_writes, refused, start, stop
 from tests.rehearsal.kubeadm_clusters import VERSION, assert_control_plane, create
+from tests.rehearsal.loads import unexpected_errors
 from tests.rehearsal.member_logs import assert_explained
 from tests.rehearsal.restores import assert_refused, kill_after, run_unchanged
 from tests.rehearsal.runbook_runs import Done, assert_cluster_complete, assert_outcome, left_behind, run, written
-from tests.rehearsal.steady_load import unexpected_errors
 from tests.rehearsal.torn_pages import DB, tear_a_page, wait_for_log, zero_pages
 
 CRASHES = "etcd crashes on its data"
@@ -36,7 +36,7 @@ def test_crashing_members_are_replaced_under_load(past3: Lab) -> None:
     with clients.load:
         kill_after(past3, "RemoveMember")
         assert_repaired(past3, run(past3), "unfinished", CRASHES)
-    assert unexpected_errors(clients.load.puts) == []
+    assert unexpected_errors(clients.load.failed) == []
     clients.assert_no_write_lost()
 
     past3.run("etcd-2", "systemctl stop etcd && cp -a /var/lib/etcd/member /root/old && systemctl start etcd")
@@ -73,7 +73,7 @@ def test_a_diverged_leader_is_replaced_under_load(labs: Labs) -> None:
         kill_after(lab, "test_back_up_replaced_data[etcd-2.example.com] change 1")
         assert_repaired(lab, run(lab), "degraded", "Its data differs")
         assert_repaired(lab, run(lab, "--replace", "etcd-2.example.com"), "degraded", "named with `--replace`")
-    assert unexpected_errors(clients.load.puts) == []
+    assert unexpected_errors(clients.load.failed) == []
     clients.assert_no_write_lost()
     assert_cluster_complete(lab, writes)
 

@@ -17,9 +17,9 @@ from tests.rehearsal.conftest import Labs
 from tests.rehearsal.hazards import write_conf
 from tests.rehearsal.k3s_clusters import Cluster, Operator, read_blocks
 from tests.rehearsal.killed_runs import changes
+from tests.rehearsal.loads import steady_load
 from tests.rehearsal.restores import kill_after
 from tests.rehearsal.runbook_runs import Done, assert_cluster_complete, assert_outcome, run, written
-from tests.rehearsal.steady_load import SteadyLoad
 
 QUOTA = 16 << 20
 
@@ -155,7 +155,7 @@ def test_the_past_passes_under_load(past3: Lab) -> None:
 
 
 def test_a_member_without_cpu_is_named(lab3: Lab) -> None:
-    with SteadyLoad(lab3, ["etcd-0", "etcd-1"], each=4), slowness.starving(lab3, "etcd-1"):
+    with steady_load(lab3, ["etcd-0", "etcd-1"], each=4), slowness.starving(lab3, "etcd-1"):
         checked = run(lab3, "checks/")
     assert ("cpu-short", "etcd-1") in findings(checked, "failure", "warning")
     assert {host for _, host in findings(checked, "failure")} <= {"etcd-1"}

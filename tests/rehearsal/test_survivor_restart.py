@@ -7,10 +7,11 @@ from itertools import pairwise
 from pathlib import Path
 
 from lab import Lab, writer
+from lab.load import Load
+from tests.rehearsal.loads import longest_wait, steady_load, unexpected_errors
 from tests.rehearsal.meetings import run_with_pause
 from tests.rehearsal.runbook_runs import assert_cluster_complete, assert_outcome, broken, left_behind
 from tests.rehearsal.sabotage import LOST, sabotaged
-from tests.rehearsal.steady_load import SteadyLoad, errors, longest_wait, unexpected_errors
 
 RESTART = "test_restart_survivor[etcd-0.example.com] change 1"
 FORCED = "grep -qa ETCD_FORCE_NEW_CLUSTER /proc/$(pidof etcd)/environ"
@@ -20,19 +21,20 @@ ELECTION_SECONDS = 2.5
 def test_the_other_members_accept_writes_during_the_restart(lab3: Lab, tmp_path: Path) -> None:
     """The leadership is handed over, so no client waits for an election timeout."""
     broken(lab3, LOST, "destroyed")
-    loads: list[SteadyLoad] = []
+    loads: list[Load] = []
     with ExitStack() as running:
 
         def begin() -> None:
             lab3.run("etcd-0", FORCED)
-            loads.append(running.enter_context(SteadyLoad(lab3, LOST)))
+            loads.append(running.enter_context(steady_load(lab3, LOST)))
 
         done = run_with_pause(lab3, RESTART, begin, tmp_path / "meet")
-    puts = loads[0].puts
-    print(f"\n{len(puts)} writes, {len(errors(puts))} errors, the slowest in {longest_wait(puts):.2f} s")
+    load = loads[0]
+    puts = load.writes
+    print(f"\n{len(puts)} writes, {len(load.failed)} errors, the slowest in {longest_wait(puts):.2f} s")
     assert_outcome(done, exit=0, outcome="recovered", verdict="lost", says=["3 of 3 members"])
     assert lab3.run("etcd-0", FORCED, check=False).returncode == 1
-    assert unexpected_errors(puts) == []  # a write that is on its way to the old leader can be dropped
+    assert unexpected_errors(load.failed) == []  # a write that is on its way to the old leader can be dropped
     ends = [put.ended for put in puts if put.revision is not None]
     assert max(later - earlier for earlier, later in pairwise(ends)) < ELECTION_SECONDS
     stored = writer.read_all(lab3, "etcd-0")

@@ -17,12 +17,13 @@ from pathlib import Path
 from typing import Any
 
 from lab import Lab, kubernetes, wait, writer
+from lab.api_writer import as_objects
 from lab.kubelet import MANIFESTS
 from tests.rehearsal.conftest import Labs
 from tests.rehearsal.kubeadm_clusters import (
     COMPONENTS,
     VERSION,
-    ApiLoad,
+    api_load,
     assert_control_plane,
     create,
     leftovers,
@@ -110,13 +111,13 @@ def test_a_deleted_namespace_comes_back_while_the_api_serves(labs: Labs, tmp_pat
     later = create(lab, "cp-0", "later")
 
     processes = {name: process_ids(lab, name, lab.hosts) for name in COMPONENTS}
-    with ApiLoad(lab, timeout=10) as writes:
+    with api_load(lab, timeout=10) as writes:
         writes.wait_for(3)
         done = requorum(*command)
         writes.wait_for(3)
     deadline = time.monotonic() + STAYS
     assert done.exit == 0
-    assert writes.failures == []
+    assert writes.failed == []
 
     def has_stayed() -> bool:
         assert _objects(lab) == original
@@ -129,7 +130,7 @@ def test_a_deleted_namespace_comes_back_while_the_api_serves(labs: Labs, tmp_pat
     assert [name for name in COMPONENTS if process_ids(lab, name, lab.hosts) != processes[name]] == [MANAGER]
     assert "The controller manager will be stopped" in done.flat
     assert "Risk:" not in done.output
-    assert_control_plane(lab, later | {one.name: (one.value, one.version) for one in writes.acknowledged})
+    assert_control_plane(lab, later | as_objects(writes.acknowledged))
     assert "node port 30080" in done.flat
     assert "The PersistentVolume no longer exists" in done.flat
     assert "hunter2" not in done.journal.read_text(encoding="utf-8")

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import subprocess
-import threading
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from datetime import datetime, timedelta, timezone
@@ -16,7 +15,7 @@ from cryptography.hazmat.primitives.hashes import SHA256
 from cryptography.hazmat.primitives.serialization import Encoding, load_pem_private_key
 
 from lab import Lab, pki, wait
-from lab.writer import Write, Writer
+from lab.load import Load, numbered_writes
 from requorum.etcd.tls.certificates import names_in
 from requorum.etcd.tls.pem import is_valid
 from tests.rehearsal.conftest import Labs
@@ -34,24 +33,11 @@ INSTALLED = 9
 
 
 @contextmanager
-def writing(lab: Lab, path: Path, hosts: Sequence[str]) -> Iterator[list[Write]]:
+def writing(lab: Lab, hosts: Sequence[str]) -> Iterator[Load]:
     """Keep writing over connections that are opened now, and require that no write fails."""
-    client, done = Writer(lab, path, hosts, timeout=30), threading.Event()
-    writes = client.write(len(hosts))
-
-    def write() -> None:
-        while not done.wait(0.05):
-            writes.extend(client.write(1))
-
-    thread = threading.Thread(target=write)
-    thread.start()
-    try:
-        yield writes
-    finally:
-        done.set()
-        thread.join()
-        client.close()
-    assert [one for one in writes if one.revision is None] == []
+    with Load([numbered_writes(lab, hosts, "/rehearsal/", timeout=30)], pause=0.05, warm_up=len(hosts)) as load:
+        yield load
+    assert load.failed == []
 
 
 def kill(lab: Lab, host: str, change: int) -> None:
@@ -74,27 +60,27 @@ def assert_repaired(done: Done, verdict: str) -> None:
     assert "repaired Replace expired or wrong certificates" in done.flat
 
 
-def test_running_members_keep_their_quorum_and_their_processes(lab3: Lab, tmp_path: Path) -> None:
+def test_running_members_keep_their_quorum_and_their_processes(lab3: Lab) -> None:
     processes = on_all(lab3, "systemctl show etcd -p MainPID")
-    with writing(lab3, tmp_path / "writes.jsonl", ALL) as writes:
+    with writing(lab3, ALL) as load:
         for host in ALL:
             reissue_certificates(lab3, host, ends=PAST)
         assert_outcome(run(lab3, "--plan"), exit=0, outcome="plan", verdict="restartable", says=["without a restart"])
         kill(lab3, "etcd-0", 3)
         assert_repaired(run(lab3), "restartable")
     assert on_all(lab3, "systemctl show etcd -p MainPID") == processes
-    assert_cluster_complete(lab3, writes)
+    assert_cluster_complete(lab3, load.writes)
     assert left_behind(lab3) == []
 
 
-def test_one_member_beside_a_quorum_with_a_plain_ca(lab3: Lab, tmp_path: Path) -> None:
+def test_one_member_beside_a_quorum_with_a_plain_ca(lab3: Lab) -> None:
     lab3.run("etcd-0", "mv /etc/etcd/ca/ca.key /etc/etcd/ca-key.pem && rm -r /etc/etcd/ca")
-    with writing(lab3, tmp_path / "writes.jsonl", ALL[:2]) as writes:
+    with writing(lab3, ALL[:2]) as load:
         reissue_certificates(lab3, "etcd-2", names="db.example.com")
         assert_repaired(run(lab3), "degraded")
     host = lab3.host("etcd-2")
     assert names_in(certificate(lab3, "etcd-2", "/etc/etcd/server.crt")) >= {"db.example.com", host.address}
-    assert_cluster_complete(lab3, writes)
+    assert_cluster_complete(lab3, load.writes)
 
 
 def test_all_expired_after_a_restart_is_aborted_and_then_repaired(past3: Lab) -> None:
@@ -204,7 +190,7 @@ def test_kubeadm_with_the_api_servers_certificate(labs: Labs, begins: timedelta)
     assert_control_plane(lab, objects)
 
 
-def test_expiring_certificates_are_renewed_while_a_client_writes(past3: Lab, tmp_path: Path) -> None:
+def test_expiring_certificates_are_renewed_while_a_client_writes(past3: Lab) -> None:
     """etcd-2 gets its server certificate as a credential of systemd, so it alone has to restart."""
     for host in ALL:
         reissue_certificates(past3, host, ends=timedelta(days=10))
@@ -226,7 +212,7 @@ def test_expiring_certificates_are_renewed_while_a_client_writes(past3: Lab, tmp
         done = sabotaged(past3, {"point": point, "how": "after"}, "--renew-certificates")
         assert done.returncode == -9, done.stdout
 
-    with writing(past3, tmp_path / "writes.jsonl", ALL[:2]) as writes:
+    with writing(past3, ALL[:2]) as load:
         planned = run(past3, "--plan", "--renew-certificates")
         print(planned.output)
         assert_outcome(planned, exit=0, outcome="plan", verdict="unfinished")
@@ -244,7 +230,7 @@ def test_expiring_certificates_are_renewed_while_a_client_writes(past3: Lab, tmp
     now = on_all(past3, "systemctl show etcd -p MainPID")
     assert [new != old for new, old in zip(now, processes, strict=True)] == [False, False, True]
     assert "certificate-expiring" not in run(past3, "checks/").output
-    assert_cluster_complete(past3, writes)
+    assert_cluster_complete(past3, load.writes)
     assert left_behind(past3) == []
 
 

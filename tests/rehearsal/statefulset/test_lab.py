@@ -8,7 +8,7 @@ from collections.abc import Callable
 import pytest
 
 from lab import LabError, wait
-from lab.statefulset import FLAVOURS, TOOLS_IMAGE, Etcd, Manifest, faults, writing
+from lab.statefulset import FLAVOURS, TOOLS_IMAGE, Etcd, Manifest, faults, find_lost_writes, writing
 from tests.rehearsal.statefulset.conftest import Deploy
 
 
@@ -52,9 +52,9 @@ def test_the_writing_client_notices_a_lost_write(deploy: Deploy) -> None:
         count = len(load.acknowledged)
         wait.until(lambda: len(load.acknowledged) > count, "another member takes a write", within=30)
         etcd.start(0)
-    assert load.missing() == []
+    assert find_lost_writes(etcd, load) == []
     etcd.etcdctl(1, "del", load.acknowledged[0].key)
-    assert len(load.missing()) == 3
+    assert len(find_lost_writes(etcd, load)) == 3
 
 
 @pytest.mark.parametrize(

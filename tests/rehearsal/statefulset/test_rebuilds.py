@@ -8,7 +8,7 @@ from contextlib import closing
 import pytest
 
 from lab import wait
-from lab.statefulset import faults, writing
+from lab.statefulset import faults, find_lost_writes, writing
 from tests.rehearsal.statefulset.user import User
 
 pytestmark = pytest.mark.rehearsal
@@ -71,7 +71,7 @@ def test_five_members_whose_claims_are_deleted_on_scaling(deploy, tmp_path):
     user.run("recover", "--preconditions")
     user.pytest("runbook", "-n2", f"--confirm={user.name}")
     user.assert_recovered()
-    assert load.missing() == []
+    assert find_lost_writes(etcd, load) == []
     assert list(map(etcd.volume, etcd.members)) == volumes
 
 

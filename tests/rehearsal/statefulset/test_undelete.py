@@ -3,14 +3,15 @@
 from __future__ import annotations
 
 import base64
+import itertools
 import re
-import threading
-from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, contextmanager
 
 import pytest
 
+from lab.load import Load
 from lab.statefulset import PASSWORD
+from lab.writer import write_numbered
 from tests.rehearsal.statefulset.user import User
 
 pytestmark = pytest.mark.rehearsal
@@ -21,23 +22,16 @@ SECRET = b"a-confidential-value!"
 @contextmanager
 def writing(etcd):
     """Write keys during the block, and assert that every write succeeds and stays."""
-    has_ended = threading.Event()
 
     def write():
-        keys = set()
         with closing(etcd.client(1)) as client:
-            while not has_ended.wait(0.3):
-                keys.add(key := b"/live/%d" % len(keys))
-                client.put(key, b"new")
-        return keys
+            for number in itertools.count():
+                yield write_numbered(client, "/live/", number)
 
-    with ThreadPoolExecutor() as pool:
-        written = pool.submit(write)
-        try:
-            yield
-        finally:
-            has_ended.set()
-    assert set(etcd.read_all(2, "/live/")) == written.result() != set()
+    with Load([write()], pause=0.3) as load:
+        yield
+    assert load.failed == []
+    assert set(etcd.read_all(2, "/live/")) == {write.key.encode() for write in load.acknowledged} != set()
 
 
 def contents(etcd, member):

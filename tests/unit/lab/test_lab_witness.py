@@ -152,7 +152,7 @@ def test_a_pause_must_be_announced(cluster, monkeypatch):
     clock = SimpleNamespace(now=0)
     clock.monotonic = lambda: clock.now
     monkeypatch.setattr(judge, "time", clock)
-    monkeypatch.setattr(load, "time", clock)
+    monkeypatch.setattr("lab.load.time", clock)
 
     def pause():
         clock.now += 30
