@@ -44,6 +44,7 @@ _REFUSALS = {
 }
 """etcd logs that it refuses a client, but not that it accepts one. Only some minutes of silence can end these."""
 _NAMES_PEER = re.compile(r"rafthttp|remote-peer|peer endpoint|peer ?URL")
+_FAILED_PROBE = re.compile(r"health check for peer|prober detected unhealthy status")
 _SETTLE_SECONDS = 20
 _FAULT_SECONDS = 90
 _QUOTED_LINES = 15
@@ -87,7 +88,7 @@ def assert_quiet_if_healthy(cluster: Cluster, reports: Iterable[Path]) -> None:
             return
         descriptions = []
         for member, log in zip(members, in_parallel(partial(read_log, cluster), members), strict=True):
-            faults = [fault for fault in _find_faults(log) if not _is_refused_client(fault)]
+            faults = _without_refusals(_find_faults(log))
             if faults and _is_log_in_use(cluster, member):
                 descriptions.append(_describe(member, faults, log))
         if descriptions:
@@ -121,6 +122,14 @@ def _is_log_in_use(cluster: Cluster, member: Member) -> bool:
     if isinstance(cluster, Etcd):
         return True
     return cluster.run(member, cluster.runtime_of(member).state, check=False).stdout.startswith("active")
+
+
+def _without_refusals(faults: list[Finding]) -> list[Finding]:
+    """Leave out what a refusal has caused. If a certificate is replaced in place, a peer's probe also recovers silently."""
+    remaining = [fault for fault in faults if not _is_refused_client(fault)]
+    if len(remaining) == len(faults):
+        return remaining
+    return [fault for fault in remaining if not _FAILED_PROBE.search(fault.line)]
 
 
 def _is_refused_client(fault: Finding) -> bool:
