@@ -330,19 +330,19 @@ def test_ordinary_states_need_no_flag(state, option, members, joiners, forces):
 
 
 def test_no_combination_of_losses_has_an_empty_part():
-    either = (False, True)
-    parts = (
-        ("", "It is kept."),
-        (None, *Unread),
-        ("",),
-        ("", "It has quorum."),
-        ((), ("etcd-1",)),
-        ((), ("- It loses a key.",)),
-        ((), ("It was lost.",)),
-        (None, "So is more."),
-        either,
-    )
-    assert [flaw for values in product(*parts) for flaw in find_flaws(str(Loss(*values)))] == []
+    parts = {
+        "known": ("", "It is kept."),
+        "unread": (None, *Unread),
+        "notes": ("",),
+        "why_none": ("", "It has quorum."),
+        "uninspected": ((), ("etcd-1",)),
+        "given_up": ((), ("- It loses a key.",)),
+        "earlier": ((), ("It was lost.",)),
+        "other_histories": (None, "So is more."),
+        "has_replaced_writes": (False, True),
+    }
+    losses = [Loss(**dict(zip(parts, values, strict=True))) for values in product(*parts.values())]
+    assert [flaw for loss in losses for flaw in find_flaws(str(loss))] == []
 
 
 def test_hosts_without_usable_data_share_a_reason():
