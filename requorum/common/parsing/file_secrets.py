@@ -1,6 +1,9 @@
 """Apply the allow-list to a whole file: an environment file, a unit file, a shell script or YAML.
 
 A character is recorded only if a parser finds it in a name or in a harmless value. Line breaks always stay.
+
+Parsers mark the characters of the text, and `_render` replaces those that are not marked as shown. Several parsers may
+read one text. If they disagree, the character is hidden: `_hide` overwrites a mark, and `_show` does not.
 """
 
 from __future__ import annotations
@@ -53,14 +56,21 @@ def redact_file(path: str, text: str) -> str:
 @lru_cache(maxsize=32)
 def redact_env_file(text: str) -> str:
     """Return an environment file without anything that is a secret as systemd or as a shell reads it."""
-    shell = _script_marks(text)
-    # What the shell takes for a command is no secret as such, but the further lines of a secret value are.
-    marks = {at: mark for at, mark in shell.items() if mark or shell.get(text.rfind("\n", 0, at)) is False}
+    shell_marks = _script_marks(text)
+    marks: Marks = {}
+    for at, is_shown in shell_marks.items():
+        # A shell takes `ETCD_NAME = m0` for a command, and hides it. That line is left to systemd's reading below.
+        # But if the shell also hides the line break before it, a secret value continues here, and must stay hidden.
+        line_break = text.rfind("\n", 0, at)
+        continues_secret = shell_marks.get(line_break) is False
+        if is_shown or continues_secret:
+            marks[at] = is_shown
     with suppress(env_file.EnvFileError):
         # Old versions read an unclosed quote to the end of the text, so this reading also covers a damaged file.
         for version in (env_file.OLDEST_SYSTEMD, env_file.NEWEST_SYSTEMD):
             for variable in env_file.assignments(text, "", systemd_version=version):
                 _mark_word(marks, text, variable, _value_marks(variable.key, variable.value))
+                # A line of base64 that ends in padding looks like an assignment, and its "name" is the secret.
                 if variable.key in HARMLESS_VARIABLES or variable.value.strip("="):
                     _show(marks, text.rfind(variable.key, 0, variable.start), variable.start)
     return _render(text, marks)
@@ -73,7 +83,9 @@ def redact_unit_file(text: str) -> str:
         for directive in unit_file.directives(text, "", env_file.NEWEST_SYSTEMD):
             is_command = re.fullmatch(r"Exec(?:(?:Start|Stop)(?:Pre|Post)?|Reload|Condition)", directive.name)
             is_known = is_command or directive.name in {"Environment", *_HARMLESS_DIRECTIVES}
-            if is_known or (re.fullmatch(r"[A-Z][A-Za-z]+", directive.name) and directive.value.strip("=")):
+            # Any other name is shown only if it cannot be a line of base64 that ends in padding.
+            is_plausible = re.fullmatch(r"[A-Z][A-Za-z]+", directive.name) and directive.value.strip("=")
+            if is_known or is_plausible:
                 name_at = text.rfind(directive.name, 0, directive.start)
                 _show(marks, name_at, text.find("=", name_at) + 1 if name_at >= 0 else name_at)
             if directive.name in _HARMLESS_DIRECTIVES:
@@ -113,14 +125,14 @@ def _mark_arguments(marks: Marks, text: str, words: Sequence[Word]) -> None:
         flag = _FLAG.match(value)
         flag_before = _FLAG.fullmatch(before)
         follows_harmless_flag = flag_before and flag_before[1] in HARMLESS_SETTINGS and not flag_before[2]
-        inner: Marks = {}
-        if flag and flag[1] in HARMLESS_SETTINGS:
+        inner: Marks = {}  # By offset in `value`. A word that matches no case below is hidden.
+        if flag and flag[1] in HARMLESS_SETTINGS:  # --name=m0
             inner = _with_name(flag.end(), _harmless_marks(value[flag.end() :]))
-        elif flag and value.startswith("--"):
+        elif flag and value.startswith("--"):  # Of any other flag, only the name is shown.
             inner = _with_name(flag.end(), {})
-        elif follows_harmless_flag and not value.startswith("-"):
+        elif follows_harmless_flag and not value.startswith("-"):  # the m0 of `--name m0`
             inner = _harmless_marks(value)
-        elif re.fullmatch(r"-[a-z]*c", before) and any(map(_SHELL.fullmatch, values[:at])):
+        elif re.fullmatch(r"-[a-z]*c", before) and any(map(_SHELL.fullmatch, values[:at])):  # the script of `sh -c`
             inner = _script_marks(value)
         elif _HARMLESS_WORD.fullmatch(value):
             inner = _with_name(len(value), {})
@@ -146,6 +158,7 @@ def _value_marks(name: str, value: str) -> Marks:
 
 def _harmless_marks(value: str) -> Marks:
     """Mark the beginning and the end that `redact_value` leaves of a value."""
+    # A reference such as ${HOST} is no secret. A plain word of the same length stands in for it, so the offsets hold.
     value = _REFERENCE.sub(lambda match: "x" * len(match[0]), value)
     shown = redact_value(value)
     head = common_length(value, shown)
@@ -154,40 +167,59 @@ def _harmless_marks(value: str) -> Marks:
 
 
 def _with_name(length: int, value: Marks) -> Marks:
+    """Return the marks of a word whose first `length` characters are a name, which is shown. The value follows it."""
     return dict.fromkeys(range(length), True) | {length + at: is_shown for at, is_shown in value.items()}
 
 
 def _mark_word(marks: Marks, text: str, word: Word, inner: Marks) -> None:
-    """Transfer the marks of a word's value to the text. Quotes are shown if some of the value is."""
+    """Transfer the marks of a word's value to the text. Quotes are shown if some of the value is.
+
+    `inner` has offsets in the value, which lacks quotes and escapes. `word.spans` gives each one's place in the text.
+    """
     for index, (start, end) in enumerate(word.spans):
         if inner.get(index):
             _show(marks, start, end)
         else:
-            marks.update(dict.fromkeys(range(start, end), False))
+            _hide(marks, start, end)
     for swallowed in _SWALLOWED.finditer(text, word.start, word.end):
-        marks.update(dict.fromkeys(range(*swallowed.span(1)), False))
+        _hide(marks, *swallowed.span(1))
     if any(inner.values()) or not word.value:
         for at in range(word.start, word.end):
             if text[at] in "'\"":
                 marks.setdefault(at, True)
 
 
+def _hide(marks: Marks, start: int, end: int) -> None:
+    """Hide a range, even if another reading has shown it."""
+    for at in range(start, end):
+        marks[at] = False
+
+
 def _show(marks: Marks, start: int, end: int) -> None:
+    """Show a range, except for what is already hidden."""
     for at in range(start, end):
         marks.setdefault(at, True)
 
 
 def _render(text: str, marks: Marks) -> str:
     """Return the text with a placeholder for each part of a line that is not shown."""
-    for match in re.finditer(r"^[ \t]*([#;])|(\\)\r?$", text, re.MULTILINE):
-        if match[2]:
-            marks[match.start()] = True
-        else:
-            marks.setdefault(match.start(1), True)
+    # The structure of the file stays visible: where a comment begins, and where a line is continued.
+    for comment in re.finditer(r"^[ \t]*([#;])", text, re.MULTILINE):
+        _show(marks, *comment.span(1))
+    for backslash in re.finditer(r"\\\r?$", text, re.MULTILINE):
+        marks[backslash.start()] = True  # Even within a secret.
+
+    def is_shown_at(at: int) -> bool:
+        return text[at] == "\n" or marks.get(at, False)
+
     parts: list[str] = []
-    for is_shown, group in groupby(enumerate(text), lambda pair: pair[1] == "\n" or marks.get(pair[0], False)):
-        part = "".join(char for _, char in group)
-        is_comment = part.strip() and parts and parts[-1].rpartition("\n")[2].strip() in ("#", ";")
-        hidden = f" {HIDDEN}" if is_comment else re.sub(r"(?s)\S(?:.*\S)?", HIDDEN, part)
-        parts.append(part if is_shown else hidden)
+    for is_shown, offsets in groupby(range(len(text)), is_shown_at):
+        part = "".join(text[at] for at in offsets)
+        shown_before = parts[-1].rpartition("\n")[2].strip() if parts else ""
+        if is_shown or not part.strip():
+            parts.append(part)
+        elif shown_before in ("#", ";"):  # the text of a comment
+            parts.append(f" {HIDDEN}")
+        else:  # The blanks around it stay.
+            parts.append(re.sub(r"(?s)\S(?:.*\S)?", HIDDEN, part))
     return "".join(parts)
