@@ -35,7 +35,7 @@ def run_init(hosts: list[HostFacts | None], monkeypatch: pytest.MonkeyPatch, cap
         return SimpleNamespace(facts=by_address[host.address], close=lambda: None)
 
     def create_surveyor(remotes: dict[str, SimpleNamespace], *_: object, **__: object) -> SimpleNamespace:
-        return SimpleNamespace(one=lambda name: remotes[name].facts, data=lambda facts: facts.data)
+        return SimpleNamespace(read_host=lambda name: remotes[name].facts, data=lambda facts: facts.data)
 
     monkeypatch.setattr(from_host, "prepare_logins", lambda _: None)
     monkeypatch.setattr(from_host, "probe", probe)
