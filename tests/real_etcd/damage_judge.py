@@ -3,7 +3,7 @@
 The true keys are those that the member served. After a power loss, any state that the member had since the last
 acknowledged write counts as true. For a copy during writes, any state since the start of the copy does.
 
-Besides the statements in docs/design/testing.md, no command may crash, and `inspect` and `salvage` must agree on whether
+Besides the statements in tests/README.md, no command may crash, and `inspect` and `salvage` must agree on whether
 there is damage. Every snapshot must restore and accept a write, even one that needed `--accept-loss`.
 """
 

@@ -26,7 +26,7 @@ class Results:
         self.tables: dict[str, str] = {}
 
     def page(self) -> str:
-        head = "# Results of the WAL tests\n\nWritten by `tox -e tail`; docs/design/testing.md says what is tested and why."
+        head = "# Results of the WAL tests\n\nWritten by `tox -e tail`; tests/README.md says what is tested and why."
         day = f"{datetime.now(timezone.utc):%Y-%m-%d}"
         versions = ", ".join(sorted(self._versions))
         of = f"{day}, commit {self._code}; etcd {versions}; seed {self._seed}."
