@@ -250,10 +250,30 @@ def read_logic(path: Path) -> str:
     return "\n".join(words)
 
 
+def has_word(text: str, word: str) -> bool:
+    """Return whether the text has this whole word. The parts of a name in snake case or camel case count as words."""
+    separated = re.sub(r"(?<=[a-z])(?=[A-Z])", " ", text).lower()
+    return bool(re.search(rf"(?<![a-z]){re.escape(word)}(?![a-z])", separated))
+
+
+@pytest.mark.parametrize(
+    ("text", "is_named"),
+    [
+        ("monit.service", True),
+        ("is_monit_running", True),
+        ("OwnMonitUnit", True),
+        ("monitor", False),
+        ("admonit", False),
+    ],
+)
+def test_a_daemon_is_named_only_by_a_whole_word(text: str, is_named: bool) -> None:
+    assert has_word(text, "monit") is is_named
+
+
 @pytest.mark.parametrize("daemon", DAEMONS)
 def test_only_its_own_file_names_the_daemon_of_a_launcher(daemon: str) -> None:
     paths = [*files("requorum", "runbook", "checks"), *(PROJECT / "requorum").rglob("*.sh")]
-    naming = {path.with_suffix(".py") for path in paths if daemon in read_logic(path).lower()}
+    naming = {path.with_suffix(".py") for path in paths if has_word(read_logic(path), daemon)}
     folder = PROJECT / "requorum/hosts/launchers"
     assert naming - {folder / "kinds/registry.py", folder / "facts/known_programs.py"} == {DAEMONS[daemon]}
 
