@@ -26,7 +26,11 @@ PAGE = bundle.ROOT / "docs/reference/problems.md"
 
 _ENTRY = re.compile(r"^### ([a-z0-9-]+)\n(.*?)(?=^###? |\Z)", re.M | re.S)
 _VERDICT_ROW = re.compile(r"^\| `([a-z]+)` \| (.+) \| (.+) \|$", re.M)
-_KINDS = re.compile(r"\*\*([A-Za-z ]+)\.\*\*\s")
+_KINDS = re.compile(r"\*\*([A-Za-z, ]+)\.\*\*\s")
+_KINDS_IN_JSON = {"repairable": "repaired"}
+"""The kinds for which `--json` has another word."""
+_BY_HAND_LINK = "[Recover by hand](#recovering-by-hand)."
+_BY_HAND_SECTION = re.compile(r"^## Recovering by hand\n(.*?)(?=^## )", re.M | re.S)
 _LINK = re.compile(r"\[([^]]+)\]\(([^)#]*)(#[^)]+)?\)")
 _NO_BREAK = "\N{NO-BREAK SPACE}"
 _MAX_CODE_LENGTH = 80
@@ -62,7 +66,11 @@ def add_arguments(parser: Parser) -> None:
 
 def read_explanations() -> dict[str, str]:
     """Return the Markdown text for each code. Raises OSError."""
-    return dict(_ENTRY.findall(PAGE.read_text(encoding="utf-8")))
+    page = PAGE.read_text(encoding="utf-8")
+    # An entry is printed alone, so it gets the advice itself instead of a link to it.
+    for advice in _BY_HAND_SECTION.findall(page):
+        page = page.replace(_BY_HAND_LINK, advice.strip())
+    return dict(_ENTRY.findall(page))
 
 
 def read_verdicts() -> dict[str, str]:
@@ -75,7 +83,7 @@ def read_verdicts() -> dict[str, str]:
 def split_kinds(entry: str) -> tuple[list[str], str]:
     """Return the kinds with which an entry begins, in lower case, and the rest of it."""
     match = _KINDS.match(entry)
-    return (match[1].lower().split(" or "), entry[match.end() :]) if match else ([], entry)
+    return (re.split(", | or ", match[1].lower()), entry[match.end() :]) if match else ([], entry)
 
 
 def run(args: argparse.Namespace) -> int:
@@ -192,7 +200,7 @@ def _explain_codes(args: argparse.Namespace, codes: list[str], known: dict[str, 
 
 def _describe_code(code: str, known: dict[str, str]) -> json_output.Document:
     kinds, text = split_kinds(known[code])
-    return {"code": code, "kinds": kinds, "text": text.strip()}
+    return {"code": code, "kinds": [_KINDS_IN_JSON.get(kind, kind) for kind in kinds], "text": text.strip()}
 
 
 def _show_findings(args: argparse.Namespace, findings: list[Finding]) -> int:
@@ -230,7 +238,8 @@ def _describe_finding(finding: Finding) -> json_output.Document:
 
 def _explain(code: str, entry: str) -> str:
     kinds, text = split_kinds(entry)
-    return f"{code} ({' or '.join(kinds)})\n{_render(text)}"
+    label = " or ".join(kinds).replace(" or ", ", ", max(len(kinds) - 2, 0))
+    return f"{code} ({label})\n{_render(text)}"
 
 
 def _suggest(code: str, known: Collection[str]) -> str:
