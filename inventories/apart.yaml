@@ -2,7 +2,7 @@
 #
 # The recovery also updates the clients. master-config.yaml on each master first lists the remaining members, and later
 # all of them again. The API and the controllers are restarted one master at a time. On hosts that have
-# /etc/sysconfig/flanneld, Flannel's endpoints are updated too (docs/design/platforms.md).
+# /etc/sysconfig/flanneld, Flannel's endpoints are updated too.
 # external.yaml explains the other fields.
 cluster: prod
 ssh: {user: root}

@@ -1,7 +1,7 @@
 # etcd in a container run by etcd_container.service (docker run --env-file=/etc/etcd/etcd.conf).
 #
 # Requorum detects the container. It then sets --force-new-cluster temporarily in etcd.conf, which must not contain
-# quotes (docs/design/runtimes.md).
+# quotes.
 # external.yaml explains the other fields.
 cluster: prod
 ssh: {user: root}

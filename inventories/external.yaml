@@ -48,8 +48,7 @@ etcd:
                                # so they may include acknowledged writes. false discards them, as plain
                                # --force-new-cluster does.
 
-# An Ansible inventory on the control node. Its [etcd] group is kept in step with the member list
-# (docs/design/platforms.md).
+# An Ansible inventory on the control node. Its [etcd] group is kept in step with the member list.
 #
 #   ansible_inventory: /etc/ansible/hosts
 

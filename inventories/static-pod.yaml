@@ -1,7 +1,7 @@
 # etcd as a static pod on OpenShift 3.10 or 3.11 masters (/etc/origin/node/pods/etcd.yaml), with SSH as root.
 #
 # Requorum detects the static pod. It stops etcd by moving the manifest, and removes the liveness probe for the duration
-# of the recovery. The node service must be running (docs/design/runtimes.md). The masters are updated as described in
+# of the recovery. The node service must be running. The masters are updated as described in
 # colocated.yaml.
 cluster: prod
 ssh: {user: root}

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from requorum.common import bundle
 from requorum.etcd.versions import capabilities
 from requorum.plugin.cluster import cluster_of
 from requorum.plugin.output.confirm import NotConfirmedError
@@ -11,7 +10,7 @@ from requorum.run.base_run import BaseRun
 OPTION = "--allow-untested-version"
 UNTESTED_ADVICE = (
     f"To continue at your own risk, add {OPTION}. Every check and backup still applies.\n"
-    f"To rehearse your own binaries first, see {bundle.shown('docs/design/testing.md')}."
+    "To rehearse your own binaries first, run `tox -e own-etcd -- DIRECTORY` as root in a checkout of Requorum."
 )
 
 

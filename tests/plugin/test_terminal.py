@@ -196,7 +196,7 @@ def test_require_shows_code_summary_and_remedy_and_journals_the_code(project: Pr
         6,
         "found: [too-few-hosts] b: Its data directory could not be read.",
         "next: Mount the data volume on b:",
-        "Look up too-few-hosts in docs/reference/problems.md.",
+        "For details, run `requorum explain too-few-hosts`.",
         "failed Step 10 on control node.",
     )
     assert [record.codes for record in project.records(PhaseEnded)] == [("too-few-hosts",)]

@@ -76,8 +76,8 @@ def assert_says_where_and_what_next(lab: Lab, done: Done, *, of_all: bool = Fals
     reasons = FAILED_STEP.findall(done.output) or BEFORE_ANY_STEP.findall(done.output)
     assert reasons, done.output
     for reason in reasons:
-        # The pointer to the troubleshooting page does not count as advice.
-        assert re.search(r"^ *next:? +(?!Look up )\S", reason, re.MULTILINE), f"no advice is given:\n{reason}"
+        # The pointer to `explain` does not count as advice.
+        assert re.search(r"^ *next:? +(?!For details, run `)\S", reason, re.MULTILINE), f"no advice is given:\n{reason}"
         assert of_all or any(host.name in reason for host in lab.machines), f"no host is named:\n{reason}"
 
 

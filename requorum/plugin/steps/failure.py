@@ -7,14 +7,13 @@ from dataclasses import dataclass, replace
 from typing import Literal
 
 from requorum.audit.journal.records import Phase
-from requorum.common import bundle, invocation
+from requorum.common import invocation
 from requorum.common.problems import Problem
 from requorum.plugin.output.layout import unique, wrap
 
 Effect = Literal["nothing changed", "state unknown", "changed, but not as required", "rolled back"]
 """What a failed step did to the hosts."""
 
-TROUBLESHOOTING = bundle.shown("docs/reference/problems.md")
 
 EFFECTS: dict[Effect, str] = {
     "nothing changed": "This step changed nothing.",
@@ -63,10 +62,8 @@ class Failure:
         advice = [message for message in unique(self.next_steps) if not is_shown(message)]
         if len(advice) < len(unique(self.next_steps)):
             advice.insert(0, "Follow the advice above.")
-        if self.codes and invocation.is_command():
+        if self.codes:
             advice.append(f"For details, run `{invocation.subcommand(' '.join(['explain', *self.codes]))}`.")
-        elif self.codes:
-            advice.append(f"Look up {', '.join(self.codes)} in {TROUBLESHOOTING}.")
         return failure_block(
             f"The {self.phase} failed on {self.host}.",
             expected=self.expected,

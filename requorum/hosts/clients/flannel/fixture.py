@@ -8,7 +8,6 @@ from dataclasses import replace
 from datetime import datetime, timezone
 from typing import ClassVar
 
-from requorum.common import bundle
 from requorum.common.problems import Problem
 from requorum.hosts.clients.base import ClientFixture
 from requorum.hosts.clients.flannel import operations
@@ -119,7 +118,7 @@ class FlannelHosts(ClientFixture[Flannel]):
             notes.append(
                 f"Flannel leases that belong to no host of the inventory: {len(unknown)} "
                 f"({', '.join(unknown[:_MAX_ADDRESSES])}). {flannel.path} is not edited on those nodes. "
-                f"This matters if a member is removed permanently. See {bundle.shown('docs/design/platforms.md')}."
+                "If a member is removed permanently, edit the endpoints there yourself."
             )
         return notes
 

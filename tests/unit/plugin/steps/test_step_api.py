@@ -54,7 +54,7 @@ def test_the_failure_block_of_require() -> None:
         "  found:    [no-space] a: /backup is full.",
         "  changed:  This step changed nothing. So has the run.",
         "  next:     Free space in /backup.",
-        "            Look up no-space in docs/reference/problems.md.",
+        "            For details, run `requorum explain no-space`.",
     ]
 
 
