@@ -15,8 +15,18 @@ from bench.targets import Figure
 from bench.timed import PROJECT
 
 BEGIN, END = "<!-- Written by `python -m bench.publish`. -->\n", "<!-- End of the written part. -->\n"
-HEADING = ("Case", "Data", "Link", "First write", "Bare", "Whole run", "Bare", "Received", "Memory")
+HEADING = ("Case", "Data", "Link", "First write", "Bare first write", "Whole run", "Bare run", "Received", "Memory")
 """The benchmark prints more figures."""
+CASE_NAMES = {
+    "empty": "Emptied hosts",
+    "dead": "Dead hosts",
+    "bump": "Emptied hosts, Kubernetes",
+    "compacted": "Emptied hosts, compacted Kubernetes data",
+    "tail": "Emptied hosts, uncommitted writes",
+    "power-loss": "Power loss under load",
+    "stopped": "Stopped members",
+}
+"""What the page calls each case. Its readers do not know the benchmark's options."""
 
 Series = dict[tuple[str, str, str], dict[str, Any]]
 """The results of one setup, by their case, size and link."""
@@ -72,7 +82,7 @@ def _table(setup: str, series: Series) -> str:
         for figure in (figures["first_write"], figures["seconds"]):
             times += [f"**{figure.runbook:.0f} s**", f"{figure.floor:.0f} s"]
         memory = f"{figures['memory'].runbook:.0f} MB"
-        rows.append((f"`{case}`", size, link, *times, _describe_received(result), memory))
+        rows.append((CASE_NAMES[case], size, link, *times, _describe_received(result), memory))
     return f"With {setup}:\n\n" + "".join(f"| {' | '.join(row)} |\n" for row in rows)
 
 

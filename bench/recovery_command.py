@@ -199,7 +199,7 @@ def _parser() -> argparse.ArgumentParser:
     text = (
         "Recover a lab from quorum loss, in turns with the bare commands and with pytest runbook/, and compare the whole "
         "time, the time without writes, the CPU time and the peak memory. Each recovery is verified. "
-        f"The data of each size is written once and saved in {state.base() / 'filled'}. See docs/performance.md."
+        f"The data of each size is written once and saved in {state.base() / 'filled'}. See bench/README.md."
     )
     parser = command.parser("python bench/recovery.py", text)
     parser.add_argument(

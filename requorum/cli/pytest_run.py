@@ -5,11 +5,13 @@ from __future__ import annotations
 import argparse
 import os
 import signal
-from contextlib import suppress
+from contextlib import redirect_stdout, suppress
 from functools import partial
+from io import StringIO
 from pathlib import Path
 from typing import Any
 
+from requorum.audit.stdout import show
 from requorum.cli import json_output, results
 from requorum.cli.cluster import count_of
 from requorum.cli.parser import Parser, path_argument
@@ -35,16 +37,16 @@ Several clusters are checked at once, and summed up in one table.
     "plan": """\
 diagnose and show the plan; changes nothing
 
-Diagnose the cluster and list what a recovery would do. Changes nothing.
+Diagnose the cluster and list what a recovery would do. Changes nothing,
+but may create temporary pods to read the volumes of a StatefulSet.
 
   requorum plan -i prod.yaml
   requorum plan -i prod.yaml -v    # with each command and edit
-  requorum plan -i prod.yaml --restore snapshot.db
 """,
     "recover": """\
 recover the cluster, or resume a recovery
 
-Recover the cluster. Asks before the first change. Repeat it to resume.
+Recover the cluster. Asks before the first change. Rerun it to resume.
 Exit codes: 0 recovered or healthy, 1 failed, 2 interrupted, 3 internal error,
 4 wrong input, 5 no step applies, 6 refused. With 4, 5 or 6, nothing changed.
 
@@ -133,7 +135,7 @@ def pytest_arguments(args: argparse.Namespace, directory: str, *mode: str) -> li
         "--disable-plugin-autoload",
         *(word for plugin in _PLUGINS for word in ("-p", plugin)),
         *mode,
-        *(f"--inventory={os.path.expanduser(path)}" for path in args.inventory),
+        *(f"--inventory={os.path.expanduser(path)}" for path in args.inventory or ()),
         *(f"{option.flag}={value}" if option.value else option.flag for option, value in ours),
         *(f"{flag}={value}" for flag, value in pytests.items() if value is not None),
         *["-v"] * args.verbose,
@@ -142,12 +144,24 @@ def pytest_arguments(args: argparse.Namespace, directory: str, *mode: str) -> li
 
 
 def run(args: argparse.Namespace) -> int:
+    delivers_results = args.json or args.prometheus or args.keep
     if not args.inventory:
+        if "--collect-only" in args.pytest_arguments and not delivers_results:
+            return _list_steps(args)
         args.parser.error("No inventory was given. Name it with `-i FILE`.\n       To write one, run `requorum init`.")
-    if not (args.json or args.prometheus or args.keep):
+    if not delivers_results:
         return _run_pytest(args, [])
     signal.signal(signal.SIGTERM, signal.default_int_handler)  # an early timeout must leave a result too
     return results.run_and_deliver(args, partial(_run_pytest, args))
+
+
+def _list_steps(args: argparse.Namespace) -> int:
+    """List every step, which needs no cluster."""
+    # pytest fails with a traceback if a reader such as `head` leaves, so its output is printed afterwards.
+    with redirect_stdout(StringIO()) as listing:
+        exit_code = _run_pytest(args, [])
+    show(listing.getvalue().rstrip())
+    return exit_code
 
 
 def _run_pytest(args: argparse.Namespace, plugins: list[object]) -> int:

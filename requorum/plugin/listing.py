@@ -107,9 +107,15 @@ def _rows(config: pytest.Config, items: Sequence[pytest.Item]) -> list[_Row]:
         else:
             title = step.title
             hosts = f"{_describe_role(step.on)} {_ONLY_WHEN.get(step.when, '')}"
-        explanation = inspect.getdoc(getattr(first, "obj", None)) if config.option.verbose > 0 else None
-        rows.append(_Row(str(step.number), title, hosts, explanation or ""))
+        explanation = _explain(first) if config.option.verbose > 0 else ""
+        rows.append(_Row(str(step.number), title, hosts, explanation))
     return rows
+
+
+def _explain(item: pytest.Item) -> str:
+    """Return the name by which a site step refers to a step, and the step's docstring."""
+    name = item.name.partition("[")[0].removeprefix("test_")
+    return f"Name: {name}. {inspect.getdoc(getattr(item, 'obj', None)) or ''}"
 
 
 def _format_table(rows: list[_Row]) -> Iterator[str]:

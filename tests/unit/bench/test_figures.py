@@ -169,15 +169,19 @@ def test_publishing_replaces_only_the_results_and_has_a_row_per_case_and_size() 
         line.strip("| ").split(" | ") for line in written.splitlines() if line.startswith("| ") and "---" not in line
     ]
     assert [(*row[:2], *row[5:7]) for row in rows] == [
-        ("Case", "Data", "Whole run", "Bare"),
-        ("`empty`", "200 keys", "**11 s**", "10 s"),
-        ("`empty`", "2 GB", "**20 s**", "10 s"),
-        ("`dead`", "200 keys", "**9 s**", "10 s"),
-        ("Case", "Data", "Whole run", "Bare"),
-        ("`empty`", "200 keys", "**15 s**", "10 s"),
+        ("Case", "Data", "Whole run", "Bare run"),
+        ("Emptied hosts", "200 keys", "**11 s**", "10 s"),
+        ("Emptied hosts", "2 GB", "**20 s**", "10 s"),
+        ("Dead hosts", "200 keys", "**9 s**", "10 s"),
+        ("Case", "Data", "Whole run", "Bare run"),
+        ("Emptied hosts", "200 keys", "**15 s**", "10 s"),
     ]
     assert publish.with_results(text, setups) == text
     assert text.partition(publish.END)[2] == page.partition(publish.END)[2]
+
+
+def test_every_case_has_a_name_on_the_page() -> None:
+    assert set(publish.CASE_NAMES) == set(publish.CASES)
 
 
 def test_one_size_can_be_published_alone(tmp_path: Path) -> None:
@@ -188,5 +192,7 @@ def test_one_size_can_be_published_alone(tmp_path: Path) -> None:
 
     assert publish.main([str(results), "--page", str(page)]) == 0
 
-    [row] = [line for line in page.read_text(encoding="utf-8").splitlines() if line.startswith("| `bump`")]
-    assert row == "| `bump` | 200 MB | no delay | **4 s** | 4 s | **18 s** | 10 s | 3 MB | 20 MB |"
+    [row] = [
+        line for line in page.read_text(encoding="utf-8").splitlines() if line.startswith("| Emptied hosts, Kubernetes")
+    ]
+    assert row == "| Emptied hosts, Kubernetes | 200 MB | no delay | **4 s** | 4 s | **18 s** | 10 s | 3 MB | 20 MB |"
