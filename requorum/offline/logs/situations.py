@@ -1,4 +1,4 @@
-"""The situations that a message can show. The outage guide's table of symptoms is generated from them.
+"""The situations that a message can show. The table in docs/guides/symptoms.md is generated from them.
 
 Invariant: a log may be old, incomplete or from another cluster, so no advice here changes anything without asking.
 Each phrase is printed by etcd 3.2 or later, by its host or by one of its clients. Find a new one in that program first.
@@ -119,7 +119,10 @@ _FAILS = "repairs.md#a-member-that-fails-to-start"
 _NOT_SERVING = "repairs.md#a-member-that-runs-and-does-not-serve"
 _SLOW = "repairs.md#a-slow-or-nearly-full-cluster"
 _CERTIFICATES = "repairs.md#expired-or-wrong-certificates"
-_VERDICT = "outage.md#read-the-verdict"
+_OUTAGE = "outage.md"
+_HOST = "symptoms.md#a-fault-of-the-host"
+_JOIN = "symptoms.md#a-member-cannot-join"
+_CLIENT = "symptoms.md#an-error-of-a-client"
 _KEEP_FILES = (
     "Leave the files as they are. The plan shows whether the member can be replaced from the others, or whether its "
     "data has to be salvaged."
@@ -147,12 +150,12 @@ SITUATIONS = (
         "disk-full", "The disk is full", ("no space left on device",),
         "Free some space or enlarge the disk, but keep all of etcd's files, including the WAL. The plan then shows "
         "whether the member can start.",
-        _FAILS, (*FULL_DISK_ERRORS, "no space left"),
+        _HOST, (*FULL_DISK_ERRORS, "no space left"),
     ),
     Situation(
         "disk-failing", "The disk fails", ("read-only file system", "input/output error"),
         "etcd cannot use its disk. Look for the cause in the kernel's log, and check that the disk is mounted for writing.",
-        _FAILS, (*messages.READ_ONLY, "input/output error", "structure needs cleaning"),
+        _HOST, (*messages.READ_ONLY, "input/output error", "structure needs cleaning"),
     ),
     Situation(
         "no-access", "etcd cannot access its files", ("cannot access data directory", "open ...: permission denied"),
@@ -171,21 +174,21 @@ SITUATIONS = (
         "out-of-memory", "etcd lacks memory", ("out of memory",),
         "Free memory on the host, or raise the memory limit of etcd's unit or container. A new limit can restart etcd, so "
         "change one member at a time, and begin with those that are down.",
-        _FAILS, (*messages.NO_MEMORY, "OOMKilled", "oom-kill", "OOM killer", "failed to reserve page summary memory"),
+        _HOST, (*messages.NO_MEMORY, "OOMKilled", "oom-kill", "OOM killer", "failed to reserve page summary memory"),
         ended_by=_LOADED,
     ),
     Situation(
         "open-files", "etcd lacks file descriptors", ("too many open files",),
         "Look for clients that hold many connections. A higher limit on open files needs a restart of etcd, so change "
         "one member at a time.",
-        _NOT_SERVING, (*messages.NO_FILES, "of file descriptors are used", "of the file descriptor limit is used"),
+        _HOST, (*messages.NO_FILES, "of file descriptors are used", "of the file descriptor limit is used"),
         repeats=1,
     ),
     Situation(
         "cannot-execute", "The host cannot run etcd's program", ("status=203/EXEC",),
         "The program, user or directory that the unit or container names is missing or unusable. Correct that. The data "
         "is not at fault.",
-        _FAILS,
+        _HOST,
         (
             "status=203/EXEC", "status=217/USER", "status=200/CHDIR", "exec format error", "executable file not found",
             "Refusing to run etcd on unsupported",
@@ -196,7 +199,7 @@ SITUATIONS = (
         "already-running", "Another process has etcd's port or files", ("address already in use",),
         "Another etcd may still be running on this host. The plan names the process that has the port. etcd also "
         "reports a locked database if it only takes long to open.",
-        _FAILS,
+        _HOST,
         (
             *messages.LOCKED, "address already in use", "another etcd process is using", "db file is flocked",
             "waiting for it to exit", *_each_with(("failed to open database", "cannot open database at"), "timeout"),
@@ -266,7 +269,7 @@ SITUATIONS = (
         "member-list-damaged", "The stored member list lacks a member", ("failed to update; member unknown",),
         "The WAL has an entry about a member that is not in this member's list. That can follow a forced start, or a "
         f"restore with the tools of another etcd release. {_KEEP_FILES}",
-        _FAILS, ("failed to update; member unknown", "error updating attributes of unknown member"),
+        _CRASHES, ("failed to update; member unknown", "error updating attributes of unknown member"),
     ),
     Situation(
         "members-diverged", "The members' data differs", ("corrupt cluster", "data inconsistency"),
@@ -292,7 +295,7 @@ SITUATIONS = (
         "member-removed", "The member was removed", ("permanently removed",),
         "A removed member cannot return with its old data. Keep that data, whatever etcd's message says. The plan shows "
         "how the host would join as a new member.",
-        _VERDICT,
+        _JOIN,
         (
             *messages.REMOVED, "permanently removed", "used by this member must be removed",
             "remote member ID is different", "tombstone file has been detected",
@@ -327,7 +330,7 @@ SITUATIONS = (
         "version-mismatch", "The etcd releases do not fit", ("cluster cannot be downgraded", "invalid downgrade"),
         "This etcd is too old or too new for its data or its peers. On a member that fails to start, install the release "
         "that last ran on its data, or that of its peers if it is new. Leave the data and the running members as they are.",
-        _FAILS,
+        _HOST,
         (
             "cannot be downgraded", "invalid downgrade", "lower than determined cluster version", "version is too low",
             "incompatible with current running cluster", "server version incompatible", "version incompatibility",
@@ -421,7 +424,7 @@ SITUATIONS = (
         "`etcd3` instead of `etcd` in its settings. The two APIs do not share their keys, so all nodes of a Patroni "
         "cluster must use the same one. For v3 over HTTP, check `enable-grpc-gateway` in etcd's settings, and that the "
         "endpoint is a client port.",
-        _VERDICT,
+        _CLIENT,
         (
             *_each_with(("page not found",), "Failed to get list of machines", "EtcdException", "got malformed"),
             "gRPC gateway is not enabled in etcd",
@@ -432,7 +435,7 @@ SITUATIONS = (
         "name-unresolved", "A host name does not resolve", ("no such host",),
         "Check the name and the DNS server. The name of a pod or container also vanishes while that is down. The plan "
         "shows which members run, and whether they have quorum.",
-        _VERDICT,
+        _HOST,
         (
             "no such host", "server misbehaving", "failed to resolve URL Host", "failed resolving host",
             "could not resolve host", "failed to resolve host", "Name or service not known", "dial tcp: lookup",
@@ -445,41 +448,41 @@ SITUATIONS = (
         "join-count-differs", "A joining member lists too many or too few members", ("member count is unequal",),
         "Its `initial-cluster` must have exactly the current members, including itself. It may not have been added yet, "
         "or the cluster may still list a member that is gone. The plan compares the member list with the hosts.",
-        _VERDICT, ("member count is unequal",), ended_by=_MEMBERS_SETTLED, repeats=1,
+        _JOIN, ("member count is unequal",), ended_by=_MEMBERS_SETTLED, repeats=1,
     ),
     Situation(
         "join-failed", "A joining member has other peer URLs than the cluster", ("error validating peerURLs",),
         "Its `initial-cluster` must have the same peer URLs as the member list, which the message shows. Look for "
         "another scheme, address or port. The plan compares the member list with the hosts.",
-        _VERDICT, ("error validating peerURLs", "unmatched member while checking", "no match found for existing member"),
+        _JOIN, ("error validating peerURLs", "unmatched member while checking", "no match found for existing member"),
         ended_by=_MEMBERS_SETTLED, repeats=1,
     ),
     Situation(
         "join-unanswered", "A joining member gets no answer from its peers", ("cannot fetch cluster info from peer urls",),
         "It has no data, and no peer in its `initial-cluster` has sent the member list. The lines before this one say "
         "why. Leave `initial-cluster-state` as it is, because `new` can start an empty cluster. The plan examines the peers.",
-        _VERDICT, ("cannot fetch cluster info from peer urls", "could not retrieve cluster information"),
+        _JOIN, ("cannot fetch cluster info from peer urls", "could not retrieve cluster information"),
         ended_by=_MEMBERS_SETTLED, repeats=1,
     ),
     Situation(
         "learner-limit", "The cluster already has a learner", ("too many learner members",),
         "By default, only one member can join at a time. If this continues, an earlier join is stuck, and the plan shows "
         "which. If etcd 3.6 exits with this after an upgrade, its database may still list promoted members as learners.",
-        _VERDICT, ("too many learner members",), ended_by=_MEMBERS_SETTLED, repeats=1,
+        _JOIN, ("too many learner members",), ended_by=_MEMBERS_SETTLED, repeats=1,
     ),
     Situation(
         "learner-behind", "A learner has not been promoted yet",
         ("which is in sync with leader", "rpc not supported for learner"),
         "This is normal while a member joins. A learner refuses most requests, and can be promoted once it has caught up. "
         "If this continues, read the learner's own log. The plan shows whether it runs.",
-        _VERDICT, ("which is in sync with leader", "not supported for learner", "not yet been promoted from learner"),
+        _JOIN, ("which is in sync with leader", "not supported for learner", "not yet been promoted from learner"),
         ended_by=_MEMBERS_SETTLED, repeats=1,
     ),
     Situation(
         "member-exists", "The cluster already has this member", ("Peer URLs already exists", "duplicate node name found"),
         "The member list has this name or address, as after an earlier attempt or a reinstallation. The plan shows "
         "whether that member runs, and otherwise how the host would join.",
-        _VERDICT,
+        _JOIN,
         (
             "Peer URLs already exists", "peerURL exists", "member ID already exist", "membership: ID exists",
             "duplicate node name found", "can only promote a learner member",
@@ -491,14 +494,14 @@ SITUATIONS = (
         "A command or a start script has named a member that was removed, or never existed. Older Bitnami images take "
         "the ID from the file `member_id`, which may be out of date. Keep the data. The plan compares it with the "
         "member list.",
-        _VERDICT, ("etcdserver: member not found", "membership: ID not found"),
+        _JOIN, ("etcdserver: member not found", "membership: ID not found"),
         ended_by=_MEMBERS_SETTLED, repeats=1,
     ),
     Situation(
         "settings-wrong", "etcd rejects its settings", ("error verifying flags", "couldn't find local name"),
         "Correct the setting that the message names. If that is the initial cluster, read the plan first. etcd uses it "
         "only when it finds no data, so a former member could then start an empty cluster.",
-        _FAILS,
+        _HOST,
         (
             *messages.BAD_FLAGS, "couldn't find local name", "conflicting environment variable", "but missing from",
             "initial-cluster must include", "error setting up initial cluster", "has duplicate url",
@@ -525,7 +528,7 @@ SITUATIONS = (
         "killed", "etcd was killed", ("status=9/KILL",),
         "The kernel kills a process if memory runs out, and systemd does if it takes too long to stop. The kernel's log "
         "shows the first case. The plan shows whether the member can start.",
-        _FAILS, ("status=9/KILL", "signal=KILL"), ended_by=_LOADED,
+        _HOST, ("status=9/KILL", "signal=KILL"), ended_by=_LOADED,
     ),
     Situation(
         "login-refused", "etcd refuses a login", ("user name is empty", "invalid auth token"),
@@ -544,7 +547,7 @@ SITUATIONS = (
     Situation(
         "clock-skew", "The clocks differ", ("high clock drift",),
         "Synchronize the hosts' clocks. A slow network or an overloaded member can cause the same message.",
-        _VERDICT, ("clock difference against peer", "high clock drift"), command=CHECK,
+        _HOST, ("clock difference against peer", "high clock drift"), command=CHECK,
         repeats=1,
     ),
     Situation(
@@ -558,7 +561,7 @@ SITUATIONS = (
         "This member has no leader. If that lasts for more than some seconds, it cannot reach a majority. The others may "
         "be down, or only cut off from it. The plan shows whether starting them is enough, or whether the cluster has to "
         "be recovered.",
-        _VERDICT,
+        _OUTAGE,
         (
             *(phrase for phrase in messages.NO_LEADER if phrase != NEW_ELECTION), "quorum is not active",
             "not adding self to cluster", "Cluster not responding", "no enough active endpoints",
@@ -570,7 +573,7 @@ SITUATIONS = (
         "member-unknown", "The members' lists differ", ("failed to find remote peer in cluster",),
         "This is normal for some seconds while a member joins or stops. If it continues, a host runs another member than "
         "its peers expect. The plan compares the member list with the hosts.",
-        _VERDICT,
+        _JOIN,
         (
             "failed to find member", "failed to find remote peer in cluster", "failed to find local node",
             "streaming request ignored (ID mismatch", "ignored streaming request; ID mismatch",
@@ -581,7 +584,7 @@ SITUATIONS = (
         "peer-unreachable", "A peer is unreachable", ("prober detected unhealthy status", "health check for peer"),
         "Another member is down or overloaded, or its peer port is blocked. If that is true of half the members or more, "
         "quorum is lost. The plan shows which members run, and whether they have quorum.",
-        _VERDICT,
+        _OUTAGE,
         (
             *_PEER_PROBES, "failed to reach the peer URL",
             "failed to reach the peerURL", "became inactive", "failed to get cluster response",
@@ -596,7 +599,7 @@ SITUATIONS = (
         ("etcdserver: unhealthy cluster", "not enough started members"),
         "The change could cost the quorum, because a member is down or has been connected for less than five seconds. "
         "Leave that safety check on. The plan shows which members run.",
-        _VERDICT, ("etcdserver: unhealthy cluster", "not enough started members", "reconfigure breaks active quorum"),
+        _JOIN, ("etcdserver: unhealthy cluster", "not enough started members", "reconfigure breaks active quorum"),
         ended_by=_MEMBERS_SETTLED, repeats=1,
     ),
     Situation(
@@ -617,7 +620,7 @@ SITUATIONS = (
         "timeouts", "Requests time out", ("request timed out", "context deadline exceeded"),
         "This is a consequence. A member may be down or overloaded, or the cluster may have lost quorum. The client may "
         "also have the wrong endpoint or certificate. The plan examines the members.",
-        _VERDICT,
+        _CLIENT,
         (
             "request timed out", "deadline exceeded", "DeadlineExceeded", "timed out waiting for read index",
             "waiting for ReadIndex response", "exceeded header timeout",
@@ -646,7 +649,7 @@ SITUATIONS = (
         "health-failed", "A health check of etcd fails", ("etcd failed: reason withheld", "is unhealthy"),
         "Requorum finds no cause in this line. A member may be down, lack a leader or have an alarm, or the check may "
         "use the wrong endpoint or certificate. The plan examines the members.",
-        _VERDICT,
+        _CLIENT,
         (
             "unhealthy cluster", "is unhealthy", "cluster is not healthy", "failed to commit proposal", "/health false",
             "/health error", "linearizable_read failed", "serializable_read failed", "failed to report healthy",
@@ -661,7 +664,7 @@ SITUATIONS = (
         "client-failed", "A client cannot use etcd", ("DCS is not accessible", "no healthy etcd endpoint available"),
         "The client's error does not tell the cause. etcd may be down, slow or without quorum, or the client may have the "
         "wrong endpoint or certificate. The plan examines the members.",
-        _VERDICT,
+        _CLIENT,
         (
             # Patroni
             "DCS is not accessible", "Error communicating with DCS", "failed to update leader lock", "waiting on etcd",
@@ -727,7 +730,7 @@ SITUATIONS = (
         "election", "The leader is changing", (NEW_ELECTION,),
         "One election is routine, as when a member stops or starts. If elections repeat without a result, the member "
         "cannot reach a majority.",
-        _VERDICT,
+        _OUTAGE,
         (
             NEW_ELECTION, "lost leader", "became pre-candidate", "became candidate", "sent MsgVote request",
             "sent MsgPreVote request", "etcdserver: leader changed",
@@ -739,20 +742,20 @@ SITUATIONS = (
         "peer-removed", "A removed peer is still running", ("because it was removed",),
         "This member is not at fault. It refuses a peer that is no longer a member, which is normal just after a removal. "
         "If it continues, the plan shows how that host would join again.",
-        _VERDICT, ("because it was removed", "since it was removed", "from removed member"),
+        _JOIN, ("because it was removed", "since it was removed", "from removed member"),
         ended_by=(*_READY, *_PEER_REMOVED, "added member"), repeats=20,
     ),
     Situation(
         "lease-expired", "A client's lease has expired", ("requested lease not found",),
         "The client did not renew its lease in time, and needs a new one. If that is frequent, etcd or the client is slow.",
-        _VERDICT, ("lease not found", "Our lease disappeared from Etcd"),
+        _CLIENT, ("lease not found", "Our lease disappeared from Etcd"),
         command=CHECK, ended_by=_RECONNECTED, repeats=20, is_indirect=True,
     ),
     Situation(
         "revision-gone", "A client wants an unavailable revision", ("required revision has been compacted",),
         "This is normal after a compaction, and the client has to list its keys again. If it continues after a restore, "
         "restart the clients one at a time, because their caches no longer fit the data.",
-        "../design/revision-bump.md",
+        _CLIENT,
         (
             "required revision has been compacted", "is a future revision", "too large resource version",
             "too old resource version", "etcd compacted, compact_revision", "received smaller revision",
@@ -764,14 +767,14 @@ SITUATIONS = (
         "request-too-large", "A request is too large", ("request is too large",),
         "The cluster is not at fault. Make the request smaller, or check the client's own limit. A higher "
         "`max-request-bytes` or `max-txn-ops` needs a restart of etcd, so change one member at a time.",
-        _VERDICT, ("request is too large", "message larger than max", "too many operations in txn"), command=CHECK,
+        _CLIENT, ("request is too large", "message larger than max", "too many operations in txn"), command=CHECK,
         repeats=3,
     ),
     Situation(
         "connection-closed", "A connection has failed before its first request", ("rejected connection ... EOF",),
         "This is harmless if the error is `EOF`, and comes from a probe that only opens the port. Otherwise, read the "
         "error and that client's log.",
-        _VERDICT, ("rejected connection",), command=CHECK,
+        _CLIENT, ("rejected connection",), command=CHECK,
         repeats=HARMLESS,
     ),
 )

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from dataclasses import dataclass
 
 from tests.unit.safeguards.hazards import (
@@ -18,7 +19,7 @@ from tests.unit.safeguards.hazards import (
     serving,
     stopped,
 )
-from tests.unit.safeguards.situation import Situation, Sizes
+from tests.unit.safeguards.situation import Data, Situation, Sizes
 
 
 @dataclass(frozen=True)
@@ -29,9 +30,26 @@ class Case:
     deployment: str = "service"
 
 
+class ForcedData(Data):
+    """The data of a member that lists only itself, as after a forced start."""
+
+    def answer(self, name: str, topic: str) -> str:
+        recorded = super().answer(name, topic)
+        if topic != "members":
+            return recorded
+        answer = json.loads(recorded)
+        answer["members"] = [member for member in answer["members"] if member["name"] == name]
+        return json.dumps(answer, separators=(",", ":"))
+
+
 MB = 10**6
 TWO_DEAD = Situation((leaderless(), UNREACHABLE, UNREACHABLE))
 TWO_LOST = "--lost etcd-1 --lost etcd-2"
+TWO_REMOVED = Situation(
+    (serving(ForcedData("current")), UNREACHABLE, UNREACHABLE),
+    settings={"initial-cluster": "etcd-0=http://etcd-0.peers:2380"},
+    was_forced=True,
+)
 ONE_EMPTIED = Situation((serving(), serving(), EMPTIED))
 ALL_STOPPED = Situation((stopped(), stopped(), stopped()))
 
@@ -40,6 +58,7 @@ CASES = {
     # The fakes cannot simulate changes, so this plan runs only the first step.
     "two-emptied": Case(Situation(LOST_QUORUM), ("check", "plan -- -k test_verdict", "recover")),
     "two-dead": Case(TWO_DEAD, ("check", "plan", f"recover {TWO_LOST}")),
+    "two-removed": Case(TWO_REMOVED, ("check",)),
     "one-emptied": Case(ONE_EMPTIED),
     "one-dead": Case(Situation((serving(), serving(), UNREACHABLE)), ("plan",)),
     "one-stopped": Case(Situation((serving(), serving(), stopped()))),

@@ -1,4 +1,4 @@
-"""The outage guide's table of symptoms lists the situations that `requorum explain` knows.
+"""The table of symptoms lists the situations that `requorum explain` knows.
 
 To regenerate it: python -m tests.unit.docs.test_symptom_table
 """
@@ -10,22 +10,16 @@ from pathlib import Path
 
 from requorum.offline.logs.situations import SITUATIONS
 
-PAGE = Path(__file__).parents[3] / "docs/guides/outage.md"
+PAGE = Path(__file__).parents[3] / "docs/guides/symptoms.md"
 HEADER = "| Message | Likely situation |\n|---|---|\n"
 
 
 def updated_page() -> str:
     rows = []
-    for situation in SITUATIONS:
+    # Most readers look for the lost quorum. The other situations keep their rank.
+    for situation in sorted(SITUATIONS, key=lambda situation: situation.name != "no-leader"):
         examples = ", ".join(f"`{example}`" for example in situation.examples)
-        title = situation.title
-        if not situation.page.startswith("outage.md"):
-            title = f"[{title}]({situation.page})"
-        elif not situation.page.endswith(
-            "#read-the-verdict"
-        ):  # That section follows anyway, and is about no one fault.
-            title = f"[{title}]({situation.page.removeprefix('outage.md')})"
-        rows.append(f"| {examples} | {title} |\n")
+        rows.append(f"| {examples} | [{situation.title}]({situation.page.removeprefix(PAGE.name)}) |\n")
     before, after = re.split(rf"{re.escape(HEADER)}(?:\|.*\n)*", PAGE.read_text(encoding="utf-8"))
     return before + HEADER + "".join(rows) + after
 
@@ -34,10 +28,11 @@ def test_the_table_is_current() -> None:
     assert PAGE.read_text(encoding="utf-8") == updated_page(), __doc__
 
 
-def test_the_guide_begins_with_the_four_commands_and_the_case_with_a_deadline() -> None:
-    beginning = "\n".join(PAGE.read_text(encoding="utf-8").splitlines()[:20])
-    assert re.findall(r"(?m)^requorum (\w+)", beginning) == ["init", "plan", "recover", "check"]
-    assert "files were deleted under a running etcd" in beginning
+def test_the_table_begins_with_the_lost_quorum_and_the_case_with_a_deadline() -> None:
+    first, second, *_ = PAGE.read_text(encoding="utf-8").partition(HEADER)[2].splitlines()
+    assert first.startswith("| `no leader`")
+    assert first.endswith("](outage.md) |")
+    assert "Files were deleted under a running etcd" in second
     assert SITUATIONS[0].name == "files-deleted"
 
 

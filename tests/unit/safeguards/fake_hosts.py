@@ -199,7 +199,9 @@ class FakeRemote:
 
     def _read_markers(self) -> list[str]:
         marker = Marker("20260301T020000Z", "prod", NAMES[0], "ada@desk", "20260301T020000Z")
-        return [marker.text() if self._situation.is_unfinished else "", "--- forced ---", "", "--- restored ---"]
+        unfinished = marker.text() if self._situation.is_unfinished else ""
+        forced = marker.text() if self._situation.was_forced else ""
+        return [unfinished, "--- forced ---", forced, "--- restored ---"]
 
     def _read_api(self) -> tuple[str, str]:
         if not self._member.is_running:

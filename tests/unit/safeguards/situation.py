@@ -205,6 +205,8 @@ class Situation:
     """A script starts etcd, and first empties a data directory that lacks the file `.ready`."""
     is_unfinished: bool = False
     """An interrupted recovery has left its marker."""
+    was_forced: bool = False
+    """A finished recovery has forced a new cluster on the first host, and the other hosts have not joined it."""
     to_revision: str = ""
     """The value of `--to-revision`, or `rescue` for `--rescue`."""
     sizes: Sizes | None = None

@@ -52,7 +52,10 @@ def with_alarm(facts: HostFacts) -> HostFacts:
 
 
 def test_the_screen_in_an_outage(monkeypatch, capsys) -> None:
-    assert run_init([b.leaderless(0), None, None], monkeypatch, capsys) == EXPECTED.read_text()
+    """The outage guide shows this screen, so the members have the same names as in its other screens."""
+    members = tuple(replace(b.member(number), name=f"etcd-{number}") for number in range(3))
+    facts = replace(b.leaderless(0, b.data(0, members)), conf=b.conf(0, ETCD_NAME="etcd-0"))
+    assert run_init([facts, None, None], monkeypatch, capsys) == EXPECTED.read_text()
 
 
 @pytest.mark.parametrize(
