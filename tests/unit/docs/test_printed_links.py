@@ -19,7 +19,6 @@ PROBLEM_CODES = "docs/reference/problems.md"
 LINK = re.compile(r"(?P<page>[\w./-]+\.md)\b(?:#(?P<anchor>[\w-]+)|['\")}]*, \*(?P<heading>[^*]+)\*)?")
 """Matches `page.md`, `page.md#anchor` and `page.md, *Heading*`."""
 ALREADY_GONE = {
-    # Release 0.2.0 moved every page into a folder.
     "docs/ansible.md",
     "docs/authentication.md",
     "docs/certificates.md",
@@ -32,11 +31,8 @@ ALREADY_GONE = {
     "docs/troubleshooting.md",
     "docs/v2.md",
     "docs/v2.md#where-v3-is-not-there",
-    # Release 0.8.0 dropped these headings.
-    "docs/guides/certificates.md#renewing-expired-certificates",
-    "docs/guides/files.md#k3s-and-rke2",
 }
-"""What release 0.8.0 no longer had. Add nothing here: keep the page or the heading instead."""
+"""The links of 0.1.0 and its preview, whose pages 0.2.0 moved into folders. Add nothing here: keep the page or the heading instead."""
 
 
 def list_strings(source: str) -> list[str]:
@@ -113,7 +109,7 @@ def test_the_links_that_a_release_has_printed_still_resolve(release: str, tmp_pa
 
 def test_the_program_links_only_to_existing_pages_for_operators() -> None:
     links = find_printed_links(PROJECT, list_files_with_links())
-    assert "docs/guides/outage.md#read-the-verdict" in links
+    assert "docs/guides/repairs.md#stopped-members" in links
     assert sorted(filter(is_broken, links)) == []
     assert sorted(link for link in links if link.startswith("docs/design/")) == []
 
