@@ -32,7 +32,7 @@ ALREADY_GONE = {
     "docs/v2.md",
     "docs/v2.md#where-v3-is-not-there",
 }
-"""The links of 0.1.0 and its preview, whose pages 0.2.0 moved into folders. Add nothing here: keep the page or the heading instead."""
+"""The links of 0.1.0 and its preview, whose pages 0.2.0 moved into folders. Add nothing here."""
 
 
 def list_strings(source: str) -> list[str]:
