@@ -61,7 +61,7 @@ def test_result(project: Project, name: str, flags: tuple[str, ...], joiners: tu
     assert "\nRECOVERED" in output, output
     result = output[output.index("\nRECOVERED") + 1 :]
     result = result.replace(f"-i inventory.yaml --reports {project.reports}", "-i prod.yaml")
-    result = result.replace(str(project.reports), "/home/ada/outage/reports")
+    result = result.replace(str(project.reports), "/home/ops/outage/reports")
     for pattern, constant in VOLATILE.items():
         result = re.sub(pattern, constant, result)
     session = f"$ {' '.join(typed)}\n...\n{result}"

@@ -33,6 +33,9 @@ def run_command(name: str, words: list[str], directory: Path) -> str:
 
 
 def _run(name: str, words: list[str], directory: Path) -> None:
+    # A process has only one fork server. If command_line.py has started it, pytest would warn that this plugin is imported.
+    for module in [module for module in sys.modules if module.startswith("allure_pytest")]:
+        del sys.modules[module]
     os.chdir(directory)
     os.environ.update({"HOME": str(directory), "XDG_CACHE_HOME": str(directory), KEY_VARIABLE: OFF, "NO_COLOR": "1"})
     os.environ["REQUORUM_ALLURE"] = "off"

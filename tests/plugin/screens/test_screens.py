@@ -29,7 +29,7 @@ VOLATILE = {
 def show(name: str, command: str) -> str:
     # The lines break in the same places only if the paths in them always have the same length.
     with tempfile.TemporaryDirectory(dir="/tmp") as directory:
-        screen = run_command(name, command.split(), Path(directory)).replace(directory, "/home/ada/outage")
+        screen = run_command(name, command.split(), Path(directory)).replace(directory, "/home/ops/outage")
     for pattern, constant in VOLATILE.items():
         screen = re.sub(pattern, constant, screen)
     return screen

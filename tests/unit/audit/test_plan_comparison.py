@@ -18,7 +18,7 @@ from requorum.audit.journal.records import (
 from requorum.audit.plan_comparison import compare
 from requorum.audit.plan_file import stable_text
 
-HERE = (("/home/ada/reports/prod", "<reports>"), ("20260314T021500Z", "<recovery>"))
+HERE = (("/home/ops/reports/prod", "<reports>"), ("20260314T021500Z", "<recovery>"))
 THERE = (("/srv/my reports/prod", "<reports>"), ("20260314T024501Z-2", "<recovery>"))
 MARKER = '--- /dev/null\n+++ /var/lib/requorum/recovery.json\n@@ -0,0 +1,2 @@\n+  "operator": "{}",\n+  "term": {}'
 WAL = "append a hard state to /d/wal/0-0.wal at byte {0}: {1}\nsave the original segment as /d/aside/0-0.wal.{0}"
@@ -32,7 +32,7 @@ EDIT = "--- /etc/a\n+++ /etc/a\n@@ -1 +1 @@\n-old\n+{}"
         ("fetch /b/c to backup/c.tar.gz", "fetch /b/c to 'backup/c.tar.gz'"),
         (MARKER.format("ada@desk", 2), MARKER.format("grace@laptop", 9)),
         (WAL.format(4096, "0a02"), WAL.format(4128, "0a09")),
-        ("rm /home/ada/reports/prod/x.json", "rm '/srv/my reports/prod/x.json'"),
+        ("rm /home/ops/reports/prod/x.json", "rm '/srv/my reports/prod/x.json'"),
         ("until the edited manifest has replaced process 17", "until the edited manifest has replaced process 4711"),
         ("+# Requorum keeps etcd down on this host: a recovery.", "+# Requorum keeps etcd down on this host: by ada."),
     ],
