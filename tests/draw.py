@@ -71,6 +71,8 @@ class Draw:
     def pytest_runtest_logreport(self, report: pytest.TestReport) -> None:
         if report.failed and report.nodeid not in self.failed:
             self.failed.append(report.nodeid)
+            # The summary may be an hour away. A worker's output is discarded, so only the controller's appears.
+            print(f"\n{report.longreprtext}\n{report.capstdout}", flush=True)
         if report.failed or (report.passed and report.when == "call"):
             self.has_judged_a_test = True
 
