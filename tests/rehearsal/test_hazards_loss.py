@@ -207,8 +207,10 @@ def test_cause_is_reported_when_a_member_with_data_does_not_run(lab3: Lab, cause
     stop(lab3, ["etcd-2"])
     break_it(lab3)
     wait.until(lambda: not any(map(lab3.healthy, lab3.hosts)), "the quorum is lost", 30)
-    says = ["Do not force a new cluster", *phrases]
-    refused(lab3, "restartable", says)
+    if cause == "expired-server-certificate":  # Only clients are refused, so the two members keep their quorum.
+        refused(lab3, "degraded", ["The cluster has quorum, but no member serves", *phrases])
+    else:
+        refused(lab3, "restartable", ["Do not force a new cluster", *phrases])
 
 
 def test_rejected_member_addition_is_not_counted(lab3: Lab) -> None:

@@ -87,6 +87,7 @@ def test_ordered_ready_with_two_deleted_claims(deploy, tmp_path):
 def test_ordered_ready_after_all_pods_were_deleted(deploy, tmp_path):
     etcd = deploy(policy="OrderedReady")
     user = User(etcd, tmp_path)
+    etcd.stop(0, 1, 2)  # A member that is still terminating could give the new first pod a quorum.
     etcd.start(0, 1, 2)
     assert "verdict restartable" in user.run("recover")
     user.assert_recovered()
