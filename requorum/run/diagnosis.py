@@ -114,7 +114,7 @@ class Diagnosis:
     may_continue: bool = True
     """Whether the runbook may continue. If not, `problems` says why."""
     settling: bool = False
-    """Enough members are running to elect a leader by themselves, so a later survey may find a quorum."""
+    """Running members may elect a leader or begin to serve by themselves, so a later survey may find that."""
     down: bool = False
     """No member responds, not even those in `members`."""
     problems: tuple[Problem, ...] = ()

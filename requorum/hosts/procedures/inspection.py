@@ -55,7 +55,7 @@ class UnansweredError(UndiscoveredError):
 
 
 def examine(run: Run, *, may_go_ahead: bool = False) -> None:
-    """Survey every host and diagnose the cluster. If the members may be electing a leader, wait for that.
+    """Survey every host and diagnose the cluster. If members may be about to serve, wait for that.
 
     A run that changes hosts also waits for other runs to stop changing them, because its survey would be out of date.
     It does not wait for the run that `--break-lock` names, whose lock it is about to break.
@@ -91,6 +91,7 @@ def examine(run: Run, *, may_go_ahead: bool = False) -> None:
 def _survey_until_settled(run: Run, may_go_ahead: bool) -> tuple[str, ...]:
     """Return the notes of the last survey. The run gets each survey's verdict, to report if it ends before the decision."""
     began = time.monotonic()
+    seen_in_quorum: set[str] = set()
     while True:
         notes = _survey(run, may_go_ahead)
         run.adopt(give_verdict(run))
@@ -98,9 +99,23 @@ def _survey_until_settled(run: Run, may_go_ahead: bool) -> tuple[str, ...]:
             may_go_ahead = False
             continue
         run.surveyed_at = time.monotonic()
-        if run.surveyed_at - began >= _seconds_to_wait(run):
+        # One survey of busy hosts can use up the whole wait, and the quorum can return in the middle of it. Its first
+        # answers are then out of date. So each member that is new in the quorum allows one more survey.
+        newcomers = _find_in_quorum(run.reached) - seen_in_quorum
+        seen_in_quorum |= newcomers
+        may_be_outdated = run.current_diagnosis.settling and bool(newcomers)
+        if not may_be_outdated and run.surveyed_at - began >= _seconds_to_wait(run):
             return notes
         time.sleep(0.5)
+
+
+def _find_in_quorum(reached: Mapping[str, HostFacts]) -> set[str]:
+    """Return the hosts whose members have shown a quorum, to the survey's first request or to a later probe."""
+    names = set()
+    for name, facts in reached.items():
+        if facts.api.is_healthy or (facts.running and facts.running.has_quorum):
+            names.add(name)
+    return names
 
 
 def _may_use_sandbox(run: Run) -> bool:

@@ -110,13 +110,16 @@ def unknown_cause_problem(members: Sequence[HostFacts], *, has_quorum: bool, may
     """
     host = members[0].name if has_quorum and len(members) == 1 else ""
     where = "" if host else f" on {names_of(members)}"
+    # Such a member has failed the survey's first read, and served a later one.
+    has_served = any(facts.running and facts.running.serving_urls for facts in members)
+    symptom = "does not serve reliably" if has_served else "does not serve"
     unknown = ", and the cause is unknown"
     search = "Look at the load on the hosts and their disks, at packet loss and the MTU between them, and at etcd's settings."
     if all(map(_list_logged_causes, members)):
         unknown = ""
         search = ""
     summary = lines(
-        f"etcd is running{where} but does not serve{unknown}. The data is intact.",
+        f"etcd is running{where} but {symptom}{unknown}. The data is intact.",
         _for_each(members, _describe_status),
         f"These causes were ruled out: {', '.join(_list_ruled_out(members))}.",
         _for_each(members, _describe_process),

@@ -5,12 +5,14 @@ from __future__ import annotations
 from collections.abc import Collection, Sequence
 from dataclasses import replace
 
+from requorum.common.problems import Problem
 from requorum.common.wording import Routine
 from requorum.etcd.api.member_names import member_name
 from requorum.etcd.api.responses import MemberList
 from requorum.hosts.diagnosis.endpoints import pending_client_work
 from requorum.hosts.diagnosis.preflight.hosts import manual_force_flags
 from requorum.hosts.diagnosis.preflight.runtime import pending_probes
+from requorum.hosts.diagnosis.preflight.stopped import is_stopped
 from requorum.hosts.diagnosis.unreachable import shows_signs_of_life
 from requorum.hosts.diagnosis.verdict import evidence, moves, restart, rules
 from requorum.hosts.diagnosis.verdict.data_loss import loss_with_quorum
@@ -27,6 +29,9 @@ from requorum.hosts.diagnosis.verdict.rules import all_objections, first_objecti
 from requorum.hosts.facts.host import HostFacts
 from requorum.run.loss import Loss
 from requorum.run.verdict import Verdict
+
+_PASSING_SYMPTOMS = ("member-stopped", "client-url-not-serving")
+"""The problems of a running member that an election, a start or a moment of load is enough to cause."""
 
 
 def judge(hosts: Hosts) -> HostDiagnosis:
@@ -51,7 +56,8 @@ def judge(hosts: Hosts) -> HostDiagnosis:
     # A recovery stops members itself. If it only has to start them again, it is unfinished and nothing has failed.
     is_resuming = quorum.has_marker and not roles.removals and not problems
     if failed_voters and not is_resuming:
-        return _as_degraded(roles, failed_voters, hosts).refused(problems)
+        degraded = _as_degraded(roles, failed_voters, hosts)
+        return replace(degraded, settling=_may_serve_soon(hosts, problems)).refused(problems)
     # A voter that no host can start still counts for the quorum, just as a failed one does.
     if any(not member.is_learner for member in roles.unstarted):
         return replace(roles, verdict=Verdict.DEGRADED).refused(problems)
@@ -59,6 +65,12 @@ def judge(hosts: Hosts) -> HostDiagnosis:
     if pending:
         return replace(roles, verdict=Verdict.UNFINISHED, proof=(*proof, *pending)).refused(problems)
     return roles.refused(problems)
+
+
+def _may_serve_soon(hosts: Hosts, problems: Sequence[Problem]) -> bool:
+    """Return whether a running member is refused only for not serving, which a later survey may no longer find."""
+    running = {facts.name for facts in hosts.reached if not is_stopped(facts)}
+    return any(problem.code in _PASSING_SYMPTOMS and problem.host in running for problem in problems)
 
 
 def _as_degraded(roles: HostDiagnosis, failed_voters: list[ClassifiedMember], hosts: Hosts) -> HostDiagnosis:

@@ -140,6 +140,7 @@ def test_a_member_of_a_quorum_is_not_described_as_leaderless(shown_by):
     member = replace(MEMBER, running=RunningEtcd(**{shown_by: ("http://127.0.0.1:2379",)}))
     summary = unknown_cause_problem([member], has_quorum=True, may_restart=True).summary
     assert "It is part of a quorum" in summary
+    assert ("does not serve reliably" in summary) == (shown_by == "serving_urls")
     assert "http://127.0.0.1:2379" in summary
 
 
