@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from requorum.api import operations
 from requorum.api._forced_start import force_copy_again
+from requorum.api._full_joiner import shrink_if_full
 from requorum.hosts.diagnosis.preflight.capacity import seconds_to_load
 from requorum.hosts.plugin.failed_join import roll_back_join
 from requorum.hosts.procedures.certificates.fixture import Authority
@@ -72,6 +73,7 @@ class Join:
         """Run `member promote`, and start the host's clients of etcd. If they fail, their own steps try again."""
         through = Learner(self.cluster, self.etcd).find_promoter()
         executor.apply(operations.membership.promote(through, self.joiner, self.members))
+        shrink_if_full(self.etcd, self.cluster, executor)
         executor.attempt(ClientHost(self.cluster.run, self.etcd.name).after_join())
 
     def roll_back(self, executor: Executor) -> str:

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import re
+
 NOSPACE, CORRUPT = "NOSPACE", "CORRUPT"
 _ROOM = 256 << 20
 """With less room than this, or than a quarter of a small quota, the alarm would soon be raised again."""
@@ -12,6 +14,12 @@ _LARGEST_RECOMMENDED = 8 << 30
 """etcd accepts a larger quota, but logs a warning."""
 WARNING_SHARE = 0.8
 """A database with this share of its quota is nearly full."""
+
+
+def find_full_members(errors: tuple[str, ...]) -> set[int]:
+    """Return the IDs of the members that have raised NOSPACE, given the errors in any member's status."""
+    member_ids = re.findall(rf"memberID: *(\d+) +alarm: *{NOSPACE}", " ".join(errors))
+    return set(map(int, member_ids))
 
 
 def has_room(size: int, quota: int) -> bool:

@@ -19,6 +19,7 @@ from tests.rehearsal.loads import mixed_load
 from tests.rehearsal.quotas import (
     QUOTA,
     RAISED,
+    VALUE,
     assert_complete,
     assert_quota,
     assert_repaired,
@@ -81,6 +82,19 @@ def test_space_is_freed_after_a_forced_start(lab3: Lab) -> None:
     assert_repaired(done, "lost", "drop all old revisions", "RECOVERED", "3 of 3 members")
     assert "not fully compared" not in done.flat
     assert_names_history(done)
+    assert_quota(lab3, QUOTA)
+    assert_complete(lab3, writes)
+
+
+def test_a_new_member_replays_more_history_than_its_quota_holds(lab3: Lab) -> None:
+    """The survivor has no Raft snapshot, so it sends its whole WAL instead of its defragmented database."""
+    with closing(lab3.client(lab3.hosts[0], 20)) as client:
+        for _ in range(2 * QUOTA // len(VALUE)):
+            client.put(b"/app/history", VALUE.encode())
+    writes = out_of_space(lab3, is_live=False)
+    empty(lab3, LOST)
+    assert_repaired(run(lab3), "lost", "RECOVERED", "3 of 3 members")
+    assert max(metric(lab3, "etcd_mvcc_db_total_size_in_bytes")) < QUOTA / 4
     assert_quota(lab3, QUOTA)
     assert_complete(lab3, writes)
 

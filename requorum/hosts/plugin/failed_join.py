@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
+from requorum.etcd.alarms import find_full_members
 from requorum.hosts import operations
 from requorum.hosts.diagnosis.preflight.capacity import seconds_to_load
 from requorum.hosts.plugin.waiting import wait_until_writable
@@ -40,6 +41,7 @@ def roll_back_join(etcd: EtcdMember, cluster: Cluster, executor: Executor, force
 def _finish_removal(etcd: EtcdMember, cluster: Cluster, executor: Executor) -> str:
     """Verify writes and fence the removed joiner. A member that was a voter before this run stays one."""
     survivor = cluster.survivor
+    _disarm_for_removed_member(survivor, executor)
     wait_until_writable(survivor)
     if cluster.is_member(etcd):
         return f"{etcd.name} stays a member, as it was before this run. {survivor.name} accepts writes."
@@ -71,9 +73,22 @@ def _force_again(etcd: EtcdMember, cluster: Cluster, executor: Executor, force_c
     wait_for(survivor.voter_names, [facts.conf.name], timeout=60)
     executor.apply(operations.membership.remove_all_but_itself(survivor.read_facts("api")))
     executor.apply(operations.etcd.restart_without_force(survivor.read_facts("process"), seconds_to_load(facts)))
+    _disarm_for_removed_member(survivor, executor)
     wait_until_writable(survivor)
     note("The cluster accepts writes again.", topic="writable")
     return f"{survivor.name} was forced once more and accepts writes. {_describe_removal(voter, fence_error)}"
+
+
+def _disarm_for_removed_member(survivor: EtcdMember, executor: Executor) -> None:
+    """Disarm NOSPACE if only removed members have raised it. etcd keeps their alarms, and goes on refusing writes."""
+    facts = survivor.read_facts("api")
+    api = facts.api
+    if api.status is None or api.members is None:
+        return
+    full_ids = find_full_members(api.status.errors)
+    member_ids = {member.id for member in api.members.members}
+    if full_ids and full_ids.isdisjoint(member_ids):
+        executor.attempt(operations.etcd.disarm_nospace(facts))
 
 
 def _describe_removal(etcd: EtcdMember, fence_error: str) -> str:

@@ -15,6 +15,7 @@ from requorum.audit.journal.file import JournalError
 from requorum.common import progress
 from requorum.common.problems import REBUILD, Evidence, Problem
 from requorum.common.threads import read_each
+from requorum.etcd.alarms import find_full_members
 from requorum.etcd.api.responses import LEARNER_REFUSAL, Member
 from requorum.etcd.storage.data_dir import DataDir
 from requorum.etcd.storage.membership import voters_of
@@ -39,6 +40,9 @@ class Learner:
     It is ready for promotion if it responds under the learner's ID, has no alarm, has reached a revision that the survivor
     has just written, and has as many keys. etcd itself only checks that the learner's WAL has caught up. It does not notice
     writes that are in the survivor's database but missing from a truncated WAL (etcd issue 14009).
+
+    The one exception is a NOSPACE alarm that the learner itself has raised. Ending it takes a defragmentation, which etcd
+    allows only after the promotion. Nothing can be written under that alarm, so the survivor's current revision is used.
 
     The learner is queried on its own host, because its advertised client URL may be firewalled or point to localhost.
     It accepts no login with a password. If a query needs one, its database is compared with the survivor's instead.
@@ -87,7 +91,7 @@ class Learner:
         if not listed.is_learner:
             return ""
         if not self._revision:
-            survivor.write_test_key()
+            self._write_unless_full(listed.id)
             self._revision = survivor.revision()
         try:
             return self._obstacle_in_responses(listed.id)
@@ -102,13 +106,22 @@ class Learner:
             return f"The learner's database lacks the survivor's newest record up to revision {self._revision}."
         return ""
 
+    def _write_unless_full(self, learner_id: int) -> None:
+        survivor = self._cluster.survivor
+        try:
+            survivor.write_test_key()
+        except UnexpectedOutputError:
+            if find_full_members(survivor.status.errors) != {learner_id}:
+                raise
+
     def _obstacle_in_responses(self, learner_id: int) -> str:
         survivor = self._cluster.survivor
         status = self._etcd.status
         if status.member_id != learner_id:
             return f"Member {status.member_id:x} responds on this host, instead of the learner {learner_id:x}."
-        if status.errors:
-            return f"The learner has an alarm: {', '.join(status.errors)}."
+        alarms = [error for error in status.errors if find_full_members((error,)) != {learner_id}]
+        if alarms:
+            return f"The learner has an alarm: {', '.join(alarms)}."
         if status.revision < self._revision:
             return f"The learner is at revision {status.revision}. The survivor is at {self._revision}."
         count = self._count_keys(self._etcd)
