@@ -35,7 +35,7 @@ class LauncherKind(ABC):
     command_keys: ClassVar[str] = ""
     """A regular expression for the keys in its files whose values are commands. These are checked for deleting data."""
     starts_on_reload: ClassVar[bool] = False
-    """`stop_and_reload_command` may start etcd for a moment, so the operator is told to fence it first."""
+    """`stop_and_reload_command` may start etcd for a moment, so the advice says to fence it first."""
 
     def questions(self, discovered: Discovered) -> str:
         """Return shell text that calls `answer TOPIC TEXT` and changes nothing. `answers_about` reads the result."""
