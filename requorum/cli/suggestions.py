@@ -15,7 +15,7 @@ _OTHER_NAMES = {
     "status": "Did you mean `requorum check`?",
     "health": "Did you mean `requorum check`?",
     "repair": "Did you mean `requorum recover`?",
-    "resume": "To resume a recovery, repeat its `requorum recover` command.",
+    "resume": "To resume a recovery, rerun its `requorum recover` command.",
     "version": "Did you mean `requorum --version`?",
     "dry-run": _DRY_RUN,
 }

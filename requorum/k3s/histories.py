@@ -117,7 +117,7 @@ def _choose_spare(spares: Sequence[Copy], written: Sequence[Copy], consent: Cons
     flags = flags_for(LossKind.ORIGINAL_DATA, best.server.name)
     searched = (best.server.settings.server_dir, best.server.settings.snapshot_dir)
     remedy = lines(
-        "If a restore is under way, repeat its `plan` command with `--restore`. Otherwise, to restore this data, run:",
+        "If a restore is under way, rerun its `plan` command with `--restore`. Otherwise, to restore this data, run:",
         plan_command(flags),
         f"If you do not want it, move it to a directory outside {' and '.join(filter(None, searched))}.",
     )

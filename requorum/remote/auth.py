@@ -178,7 +178,9 @@ class _Login:
             self._tried.append(
                 f"the password was refused ({failure}); it was tried once, so that the account is not locked"
             )
-            self._advice.append(f"Repeat the command with the right password (--ask-pass or {SSH_PASSWORD_VARIABLE}).")
+            self._advice.append(
+                f"Run the command again with the right password (--ask-pass or {SSH_PASSWORD_VARIABLE})."
+            )
         elif failure:
             self._tried.append(f"the password login did not complete ({failure})")
 

@@ -203,7 +203,7 @@ class Remote:
         try:
             return self._open_session(pool, is_held=True)
         except SessionLostError as error:
-            raise not_started(self.name, str(error), "Repeat the command.") from None
+            raise not_started(self.name, str(error), "Run the same command again.") from None
 
     def _hold(self, script: str, pool: SessionPool, session: Session) -> str:
         """Start the script in this session, which replaces that of the previous holder."""
@@ -235,14 +235,14 @@ class Remote:
                     if b"\n" in stdout.data:
                         break
         except (SessionLostError, SessionRefusedError) as error:
-            raise not_started(self.name, str(error), "Repeat the command.") from None
+            raise not_started(self.name, str(error), "Run the same command again.") from None
         line, has_line, _rest = as_text(stdout.data).partition("\n")
         errors = as_text(err.noise.replace(wire.sudo_prompt(mark), b"") + stderr.data)
         self._report(harmless(script), 0 if has_line else None, time.monotonic() - began, has_line and line, errors)
         if not has_line:
             reason = errors.strip()
-            check = f"Check that root can create and write to {wire.LOCK}, then repeat the command."
-            advice = check if reason else "Repeat the command."
+            check = f"Check that root can create and write to {wire.LOCK}, then run the same command again."
+            advice = check if reason else "Run the same command again."
             raise RemoteError(self.name, expected="to take the host lock", found=reason or "no reply", advice=advice)
         return line
 
@@ -515,7 +515,7 @@ class Remote:
                         self.name,
                         expected=f"the result of `{recorded_command(call.shown)}`",
                         found=f"{error}: the command may or may not have run",
-                        advice="Repeat the command. Every step inspects the host before it acts.",
+                        advice="Run the same command again. Every step inspects the host before it acts.",
                     ) from None
             may_retry = False
 
@@ -651,7 +651,7 @@ def no_session_error(host: str, login_failure: str) -> NoSessionError:
     reason = "sshd accepts the login, but refuses a session for the command"
     if login_failure:
         reason += f"; a further login failed: {login_failure}"
-    advice = "Set MaxSessions to 2 or more in the host's sshd_config, reload sshd, and repeat the command."
+    advice = "Set MaxSessions to 2 or more in the host's sshd_config, reload sshd, and run the same command again."
     return NoSessionError(host, expected="an SSH session", found=reason, advice=advice)
 
 
@@ -661,18 +661,18 @@ def not_started(host: str, reason: str, advice: str) -> RemoteError:
 
 def lock_lost_error(host: str, holder: str) -> RemoteError:
     """Return the error for a lost host lock. `holder` describes the run that has it, or is empty after a reboot."""
-    advice = "Wait for that run to end, then repeat the command."
+    advice = "Wait for that run to end, then run the same command again."
     state = holder
     if not holder:
         state = "no lock since the host rebooted; another run may have finished the recovery in the meantime"
-        advice = "Repeat the command. Requorum inspects the hosts again."
+        advice = "Run the same command again. Requorum inspects the hosts again."
     return RemoteError(host, expected="this run to hold the host lock", found=state, advice=advice)
 
 
 def busy_error(host: str) -> RemoteError:
     """Return the error for a change, of any run, that keeps the lock file locked for too long."""
     reason = f"another change still running on this host after {wire.LOCK_SECONDS} s"
-    advice = f"Repeat the command when that change has ended. To find it, run this on the host:\nlslocks -u | grep {wire.LOCK}"
+    advice = f"Rerun when that change has ended. To find it, run this on the host:\nlslocks -u | grep {wire.LOCK}"
     return not_started(host, reason, advice)
 
 

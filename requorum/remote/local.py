@@ -38,7 +38,7 @@ class LocalRunner:
                 self.name,
                 expected=f"the command to end within {seconds:.0f} s on the control node",
                 found="it timed out and was killed",
-                advice="Check that the control node's disk responds, then repeat the command.\ndf -h\ndmesg",
+                advice="Check that the control node's disk responds, then run the same command again.\ndf -h\ndmesg",
             ) from None
         took = round((time.monotonic() - began) * 1000)
         result = Result(script, process.returncode, as_text(out), as_text(err), took, False, out, err)

@@ -89,6 +89,6 @@ class Sudo:
             self._host,
             expected="sudo to accept the password",
             found="sudo refused the password; it was tried once, so that the account is not locked",
-            advice="Repeat the command with the right sudo password "
+            advice="Run the command again with the right sudo password "
             f"(--ask-become-pass or {credentials.BECOME_PASSWORD_VARIABLE}).",
         )

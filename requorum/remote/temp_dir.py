@@ -37,7 +37,7 @@ def temp_directory() -> Iterator[Path]:
             CONTROL_NODE_LABEL,
             expected=f"free space in {parent} for data fetched from the hosts",
             found=error.strerror or str(error),
-            advice=f"Free space in {parent}, or set TMPDIR to a directory on a larger disk. Then repeat the command.",
+            advice=f"Free space in {parent}, or set TMPDIR to a directory on a larger disk. Then run the same command again.",
         ) from None
 
 

@@ -47,7 +47,7 @@ _INVALID = (ValueError, KeyError, TypeError, AttributeError, RecursionError)
 _TIME = re.compile(r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(\.\d+)?Z")
 _FOREIGN = "the line is not a record of a Requorum journal"
 
-JOURNAL_REMEDY = "Free space in the reports directory, then repeat the command."
+JOURNAL_REMEDY = "Free space in the reports directory, then run the same command again."
 """The remedy when the journal cannot be written."""
 
 

@@ -261,7 +261,7 @@ def _left_to_do(report: Report, conclusion: Conclusion, first: RunOutline, tasks
         if conclusion.headline == "INTERRUPTED" and mode in ("recovery", "abort"):
             headline = f"Resume the {report.terms.confirmed}"
         elif conclusion.headline in ("INTERRUPTED", "NOT CONFIRMED"):
-            headline = "Repeat the command"
+            headline = "Run the command again"
         elif conclusion.briefing and conclusion.briefing.has_next_step and mode == "checks":
             # Repeating a check repairs nothing.
             headline = "Take the next step"

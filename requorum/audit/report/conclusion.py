@@ -146,7 +146,7 @@ def _outcome(report: Report, stopped_by: tuple[StepReport, ...]) -> _Outcome:
 
 
 def _interrupted(report: Report) -> _Outcome:
-    explanation = "Repeat the command. Requorum inspects the hosts again and resumes."
+    explanation = "Run the same command again. Requorum inspects the hosts again and resumes."
     if report.unknown_changes:
         explanation += " It checks each unknown change before it changes anything."
     if report.ended is None:
@@ -186,7 +186,9 @@ def _succeeded(report: Report, run: Run, ended: Ended) -> _Outcome:
         return "good", done if changed else "NOTHING TO ROLL BACK", changes, _as_sentence(ended.answer)
     total = len(ended.healthy) + len(ended.missing)
     if not total:
-        explanation = "Every step passed, but the final health check could not be completed. Repeat the command."
+        explanation = (
+            "Every step passed, but the final health check could not be completed. Run the same command again."
+        )
         return "warn", done if changed else "COMPLETED", "member health not checked", explanation
     members = f"{len(ended.healthy)} of {total} members healthy"
     if ended.missing or ended.awaits:
@@ -203,7 +205,7 @@ def _failed(report: Report, run: Run, ended: Ended, stopped_by: tuple[StepReport
     if report.confirmation and not report.confirmation.record.given:
         explanation = (
             f"The {report.terms.confirmed} was not confirmed. "
-            f"On a terminal, repeat the command to be asked again. Without a terminal, add --confirm {run.cluster}."
+            f"On a terminal, run the same command again to confirm. Without a terminal, add --confirm {run.cluster}."
         )
         return "bad", "NOT CONFIRMED", _describe_changes(report), explanation
     refused = ended.result == REFUSED
@@ -212,10 +214,12 @@ def _failed(report: Report, run: Run, ended: Ended, stopped_by: tuple[StepReport
     state = _describe_failure(report, stopped_by)
     steps_skipped = refused or any(step.outcome in ("blocked", "not reached") for step in report.steps)
     if run.mode == "recovery" and not steps_skipped:
-        explanation = "A step failed, but the other steps ran. Fix the cause shown below, then repeat the command."
+        explanation = (
+            "A step failed, but the other steps ran. Fix the cause shown below, then run the same command again."
+        )
         return "bad", "PARTLY FAILED", state, explanation
     headline = "CHECKS FAILED" if run.mode == "checks" else "REFUSED" if refused else "FAILED"
-    return "bad", headline, state, "Fix the cause shown below, then repeat the command."
+    return "bad", headline, state, "Fix the cause shown below, then run the same command again."
 
 
 def _describe_changes(report: Report) -> str:

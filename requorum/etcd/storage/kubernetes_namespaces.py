@@ -50,7 +50,7 @@ def select_namespace(
         return Selection()
     if is_terminating(now.get(own, b"")):
         summary = f"The namespace {name} is still terminating, so Kubernetes would delete its objects again."
-        remedy = f"Wait until it is gone, and repeat the command. To see what it waits for:\n  kubectl describe namespace {name}"
+        remedy = f"Wait until it is gone, and rerun. To see what it waits for:\n  kubectl describe namespace {name}"
         return Selection(refusals=(Problem("namespace-terminating", "", summary, remedy),))
     if is_terminating(old[own]):
         summary = f"The namespace {name} was already terminating in the old data, so Kubernetes would delete it again."
@@ -93,7 +93,9 @@ class _Namespace:
                 f"The owner of {key_text(self._own)} is gone or has a new UID, so Kubernetes would delete the namespace "
                 f"again. It belonged to {_listed(filter(None, self._owners[self._own]))}."
             )
-            remedy = "Bring the owner back with `--undelete KEY`, or create the namespace. Then repeat the command."
+            remedy = (
+                "Bring the owner back with `--undelete KEY`, or create the namespace. Then run the same command again."
+            )
             return Selection(refusals=(Problem("namespace-owner-gone", "", summary, remedy),))
         keys = tuple(key for key in order if key not in self._left_out)
         return Selection(keys, self._left_out, tuple(self._warnings([key for key in keys if key not in self._now])))
@@ -127,7 +129,7 @@ class _Namespace:
                 summary = (
                     f"{key_text(key)} is left out, because {key_text(self._holders[address])} has its {address} now."
                 )
-                remedy = "Create the Service again, or free the address and repeat the command."
+                remedy = "Create the Service again, or free the address and run the same command again."
                 yield Problem("namespace-service-address", "", summary, remedy)
         services = [key for key in written if split_key(key).resource == SERVICES]
         if services := [key for key in services if (stored := self._objects[key]) is None or stored.addresses]:

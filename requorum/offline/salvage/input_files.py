@@ -69,10 +69,14 @@ def stamp_of(path: Path) -> Stamp:
 def require_idle(path: Path, stamp: Stamp) -> None:
     """Raise SnapshotError if etcd has a file open, or if the file has changed since `stamp` was taken."""
     if _is_locked(path):
-        remedy = "Give a file from `etcdctl snapshot save` instead. If that fails, stop etcd and repeat the command."
+        remedy = (
+            "Give a file from `etcdctl snapshot save` instead. If that fails, stop etcd and run the same command again."
+        )
         raise refusal("input-in-use", f"{path} is locked by a running etcd or another program.", remedy)
     if stamp_of(path) != stamp:
-        remedy = "Wait until the copy has finished, or stop the etcd that writes to it. Then repeat the command."
+        remedy = (
+            "Wait until the copy has finished, or stop the etcd that writes to it. Then run the same command again."
+        )
         raise refusal("input-in-use", f"{path} is still changing.", remedy)
 
 

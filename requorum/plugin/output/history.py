@@ -23,7 +23,7 @@ _NO_PRESENT = (
     "Deletions in the present cluster are not listed, because no snapshot was found that its WAL continues. "
     "If you have one, name it {}."
 )
-_NEEDS_BACKUP = "To return to the same revision again, first run `requorum backup`. Then repeat this command."
+_NEEDS_BACKUP = "To return to the same revision again, first run `requorum backup`. Then run the same command again."
 _OLDER = "To look further back, name an older snapshot {}."
 
 

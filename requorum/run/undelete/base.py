@@ -62,9 +62,9 @@ _WARNINGS = {
     OTHER_SECRET: (
         "THESE SECRETS MAY NOT HAVE THEIR OLD VALUES: {keys}. They exist with another UID or, if encrypted, another "
         "content, and were left alone. A new password may not open the old data. To get an old Secret back, stop "
-        "whatever creates it, save and delete the present one, and repeat the command."
+        "whatever creates it, save and delete the present one, and run the same command again."
     ),
-    ENDING: "Kubernetes is still deleting these objects: {keys}. Repeat the command once they are gone.",
+    ENDING: "Kubernetes is still deleting these objects: {keys}. Run the same command again once they are gone.",
 }
 _NAME = "undelete"
 """The name of the repair."""
@@ -141,7 +141,7 @@ class BaseUndelete(Description[SomeRun_co]):
     def _refuse(self, diagnosis: SomeDiagnosis, reason: str, denials: list[Problem]) -> SomeDiagnosis:
         """Return the refusal of a cluster that takes no writes. If it only denies access, it may need no recovery."""
         recover = invocation.command("recovery", restore="")
-        remedy = f"Recover the cluster, and then repeat this command:\n  {recover}"
+        remedy = f"Rerun this command after you have recovered the cluster with:\n  {recover}"
         problem = Problem("undelete-not-writable", "", f"No keys can be brought back now. {reason}", remedy)
         refusal = type(diagnosis)(Verdict.UNPROVEN, diagnosis.proof, settling=diagnosis.settling, down=diagnosis.down)
         return refusal.refused(denials or [problem])
@@ -258,7 +258,7 @@ class BaseUndelete(Description[SomeRun_co]):
                 f"A client deleted {len(deleted):,} of the keys again after they were written: {_names(deleted, 20)}."
             )
             remedy = (
-                "Stop the client that deletes them, and repeat the command. Kubernetes deletes an object whose owner is "
+                "Stop the client that deletes them, and run the same command again. Kubernetes deletes an object whose owner is "
                 "missing, or whose deletion had begun in the old data. Then add the owner's key with `--undelete`, or "
                 "choose an earlier revision."
             )
@@ -266,7 +266,7 @@ class BaseUndelete(Description[SomeRun_co]):
             problems.append(Problem("undelete-deleted-again", "", summary, remedy))
         rejected = {key: why for key, why in self._outcomes.items() if why == TOO_LARGE}
         remedy = (
-            "The other keys are back. Raise etcd's max-request-bytes, and repeat the command. "
+            "The other keys are back. Raise etcd's max-request-bytes, and run the same command again. "
             "etcdctl sends at most 2 MiB, so a larger value must be written by its application."
         )
         return problems + [Problem("undelete-too-large", "", summary, remedy) for summary in _summarize(rejected)]

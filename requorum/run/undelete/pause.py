@@ -25,5 +25,5 @@ class Pause:
         return (
             f"{', '.join(self.hosts)}: The controller manager will be stopped during the writes, so that its garbage "
             "collector forgets the deletion. That restarts the kubelet. etcd, the API and all other pods keep running. "
-            "If this run is interrupted, repeat the command to start the controller manager again."
+            "If this run is interrupted, run the same command again to start the controller manager again."
         )

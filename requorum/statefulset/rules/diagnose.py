@@ -98,7 +98,7 @@ def _plan(survey: Survey, decisions: Decisions, inspector: Inspector, run: str) 
     begun = find_begun_rebuild(survey)
     # Without its snapshot, an interrupted restore would turn into a salvage of the data that it was to replace.
     if begun and begun.request and not request:
-        remedy = lines("Repeat the command that began it, or roll it back:", command(invocation.command("abort")))
+        remedy = lines("Rerun the command that began it, or roll it back:", command(invocation.command("abort")))
         raise RefusalError([Problem("restore-unfinished", "", "A restore has begun, and has not finished.", remedy)])
     work = None
     # A restore or a begun rebuild goes ahead even if the members still serve.

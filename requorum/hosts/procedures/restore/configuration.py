@@ -67,4 +67,4 @@ def advise_unpacking(backup: Backup, inventory: Inventory, hosts: Iterable[str])
     for name in saved:
         extract = invocation.subcommand(shlex.join(["extract", str(backup.location), "--config", name, *keys]))
         text.append(f"  {extract} | {as_root(inventory.host(name), _UNPACK)}")
-    return "\n".join([*text, "Then repeat this command."])
+    return "\n".join([*text, "Then run the same command again."])

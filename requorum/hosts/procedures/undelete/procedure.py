@@ -139,7 +139,7 @@ class Undelete(BaseUndelete[Run], Procedure):
     def end_pause(self, executor: Executor) -> list[str]:
         """Let the controller manager start again after `create_keys` has failed. Return where it may still be stopped."""
         return [
-            f"The controller manager may still be stopped on {change.host}. Repeat the command to start it, or run there:\n"
+            f"The controller manager may still be stopped on {change.host}. Rerun to start it, or run there:\n"
             f"  {change.describe()}"
             for change in restore_manifests(self._work.pause)
             if executor.attempt([change])

@@ -235,7 +235,7 @@ def test_an_aborted_restore_leaves_only_the_fault_that_it_found(tmp_path: Path, 
 
 def test_an_interrupted_check_has_no_recovery_to_resume(tmp_path: Path) -> None:
     answers = answers_of(tmp_path, recoveries.survey(HEALTHY, "healthy"), mode="checks")
-    assert answers["left_to_do"].headline == "Repeat the command"
+    assert answers["left_to_do"].headline == "Run the command again"
 
 
 def test_members_that_were_only_stopped_accepted_no_writes_either(tmp_path: Path) -> None:

@@ -98,7 +98,7 @@ def test_a_late_abort_suggests_the_command_without_abort(report_of: ReportOf) ->
     ended = Ended("refused", 6, "unfinished", SURVIVOR, (), HOSTS, "", "stopped; nothing was changed")
     result = conclude(report_of(opening("abort"), late, [(0, ended)]))
     assert result.next_command == "pytest runbook/ --inventory 'prod site.yaml' -n 3"
-    assert "repeat the command" not in result.explanation
+    assert "run the same command again" not in result.explanation
 
 
 def test_a_plan_lists_no_backups(report_of: ReportOf) -> None:

@@ -153,7 +153,7 @@ def test_the_failed_phase_determines_the_reported_state(report_of: ReportOf, fai
 
 
 def test_missing_members_give_a_warning_and_the_next_command(report_of: ReportOf) -> None:
-    awaits = "Repeat the command when etcd-1 and etcd-2 are back."
+    awaits = "Run the same command again when etcd-1 and etcd-2 are back."
     ended = Ended("recovered", 0, "lost", SURVIVOR, (SURVIVOR,), tuple(OTHERS), "", f"1 of 3 members; {awaits}", awaits)
     result = conclude(report_of(opening(), [(0, planned())], step(40, SURVIVOR), [(0, ended)]))
     assert (result.tone, result.title) == ("warn", "RECOVERED: 1 of 3 members healthy")
@@ -180,7 +180,7 @@ def test_a_healthy_cluster_that_was_never_written_to_may_have_lost_everything(re
 
 
 def test_a_pending_client_host_gives_a_warning(report_of: ReportOf) -> None:
-    awaits = "Repeat the command when master-0 is back."
+    awaits = "Run the same command again when master-0 is back."
     ended = Ended("recovered", 0, "lost", SURVIVOR, HOSTS, (), "", f"3 of 3 members; {awaits}", awaits)
     result = conclude(report_of(opening(), [(0, planned())], step(40, SURVIVOR), [(0, ended)]))
     assert (result.tone, result.title) == ("warn", "RECOVERED: 3 of 3 members healthy")
@@ -307,7 +307,7 @@ def test_unchecked_members_are_not_counted(report_of: ReportOf) -> None:
 def test_an_interruption_mentions_unknown_changes_only_if_there_are_any(report_of: ReportOf) -> None:
     ended = Ended("interrupted", 2, "lost", SURVIVOR, (), (), "", "")
     known = conclude(report_of(opening(), [(0, planned())], step(40, SURVIVOR), [(0, ended)]))
-    assert known.explanation == "Repeat the command. Requorum inspects the hosts again and resumes."
+    assert known.explanation == "Run the same command again. Requorum inspects the hosts again and resumes."
     assert "checks each unknown change" in conclude(report_of(interrupted())).explanation
 
 

@@ -160,7 +160,7 @@ class Replayer:
                 CONTROL_NODE_LABEL,
                 expected=f"room for {path}",
                 found=error.strerror or str(error),
-                advice="Free space there, or name another directory with `--reports`. Then repeat the command.",
+                advice="Free space there, or name another directory with `--reports`. Then run the same command again.",
             ) from None
         return str(path)
 

@@ -24,7 +24,7 @@ from requorum.inventory import Inventory
 ONCE_RESOLVED = "Once the other problems are resolved, a recovery salvages what the damaged files contain."
 ALREADY_RESCUED = (
     "The cluster already comes from a rescue, so it is not rebuilt again. "
-    f"If it has lost keys since then, remove {RESTORED_PATH} on every host and repeat the command."
+    f"If it has lost keys since then, remove {RESTORED_PATH} on every host and run the same command again."
 )
 _NO_USABLE_DATA = "no-usable-data"
 
