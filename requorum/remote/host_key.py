@@ -141,7 +141,7 @@ def verify(endpoint: Endpoint, key: paramiko.PKey, known: KnownKeys) -> None:
     presented = bytes(key.public_blob.key_blob) if key.public_blob else blob
     parsed = certificate.parse(presented)
     authority = _authority(parsed) if parsed else None
-    shown = f"the {key.get_name()} key {fingerprint(blob)}"
+    shown = f"The host presents the {key.get_name()} key {fingerprint(blob)}"
     if where := _revocation(endpoint, known, presented, {blob, presented, authority or blob}):
         raise ChangedHostKeyError(
             endpoint.host,

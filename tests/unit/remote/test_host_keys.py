@@ -44,7 +44,10 @@ def test_changed_key_stops_and_the_command_given_replaces_it(sshd: Sshd, connect
         connect_to(sshd.host(known_hosts=known)).run("true")
     error = caught.value
     assert "line 1" in error.expected
-    assert error.found == f"the ssh-ed25519 key {fingerprint(sshd.host_key)}, but the known key is {fingerprint(other)}"
+    assert (
+        error.found
+        == f"The host presents the ssh-ed25519 key {fingerprint(sshd.host_key)}, but the known key is {fingerprint(other)}"
+    )
     trust(error.advice)
     connect_to(sshd.host(known_hosts=known)).connect()
 
