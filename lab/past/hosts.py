@@ -65,6 +65,9 @@ def _lose_and_recover(lab: PoweredHosts) -> None:
     if lost:
         lab.power_off(*lost)
         lab.boot(*lost, wipe=True)
+        if lab.record.spec.topology == "kubeadm":
+            # The first node's manifest lists only itself, so it serves again. Until then, each survey would see another state.
+            lab.wait_healthy(lost[:1])
     else:
         lab.run(survivor, lab.runtime_of(survivor).stop)
     with tempfile.TemporaryDirectory(dir=lab.record.directory) as directory:
