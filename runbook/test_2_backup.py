@@ -18,6 +18,7 @@ from requorum.api import (
     check_quorum_still_lost,
     copy_data,
     discard_advice,
+    is_plausible_revision,
     marker_history,
     newest_revision,
     note_each,
@@ -93,17 +94,16 @@ def test_back_up_data(host: Host, cluster: Cluster) -> None:
     with postcondition("the copy contains the WAL and the database, if the member has them"):
         require(check_copy_complete(cluster, host.etcd))
     copied = 0
-    newest = newest_revision(host, cluster)
     with postcondition("the copied database is readable", otherwise=discard_advice(backup)):
         if surveyed:
             copied = read_revision(host, cluster, cluster.backup.database(host.facts))
     revisions = f"The copy is at revision {copied}. The survey read {surveyed}."
     with postcondition("no quorum has returned and taken writes since the survey"):
-        if copied > newest:
+        if copied > newest_revision(host, cluster):
             require(check_quorum_still_lost(cluster, revisions))
     with postcondition("the copy has a plausible revision", otherwise=discard_advice(backup)):
         if surveyed:
-            assert 0 < copied <= newest, revisions
+            assert is_plausible_revision(copied, host, cluster), revisions
             record_backup(backup, None, f"revision {copied}")
 
 

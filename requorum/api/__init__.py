@@ -92,6 +92,7 @@ from requorum.hosts.plugin.backups import (
     check_copy_intact,
     check_copy_owner,
     copy_data,
+    is_plausible_revision,
     newest_revision,
     read_revision,
     record_snapshot,

@@ -34,7 +34,9 @@ from tests.rehearsal.hazards import (
     with_saved_writes,
     write_conf,
 )
+from tests.rehearsal.meetings import run_with_pause
 from tests.rehearsal.runbook_runs import (
+    Done,
     assert_cluster_complete,
     assert_outcome,
     broken,
@@ -112,6 +114,37 @@ def test_stopped_bootstrapped_cluster_without_writes_is_ignored(lab3: Lab) -> No
     stop(lab3, LOST)
     says = ["Its WAL contains no writes", "The survivor is etcd-0.example.com"]
     recovers(lab3, writes, says)
+
+
+def _recover_while_emptied_hosts_take(lab: Lab, key: str, directory: Path) -> Done:
+    """Let the emptied hosts start after the survey, as on a machine that is still booting, and write the key there."""
+
+    def write() -> None:
+        start(lab, LOST)
+        lab.wait_healthy(LOST)
+        lab.etcdctl(LOST[0], "put", key, "value")
+        for host in LOST:
+            lab.etcdctl(host, "defrag")  # This commits the write to the database file.
+
+    stop(lab, LOST)
+    done = run_with_pause(lab, "test_write_marker[etcd-0.example.com] change 1", write, directory / "meet")
+    assert "Check the disk" not in done.flat
+    return done
+
+
+@pytest.mark.always
+def test_hosts_whose_empty_control_plane_starts_after_the_survey_join(lab3: Lab, tmp_path: Path) -> None:
+    writes = _bootstrapped(lab3)
+    done = _recover_while_emptied_hosts_take(lab3, "/registry/serviceaccounts/default/default", tmp_path)
+    assert_outcome(done, exit=0, outcome="recovered", verdict="lost", says=["3 of 3 members"])
+    assert_cluster_complete(lab3, writes)
+
+
+def test_a_users_write_to_emptied_hosts_after_the_survey_is_not_discarded(lab3: Lab, tmp_path: Path) -> None:
+    _bootstrapped(lab3)
+    done = _recover_while_emptied_hosts_take(lab3, "/orders/1", tmp_path)
+    assert_outcome(done, exit=1, outcome="failed", verdict="lost", says=["separate histories", "--accept-loss"])
+    assert "Point of no return" not in done.flat
 
 
 def _grow_wal(lab: Lab, hosts: Sequence[str]) -> None:

@@ -8,6 +8,7 @@ from typing import Literal
 
 from requorum.common.problems import Problem
 from requorum.hosts import operations
+from requorum.hosts.diagnosis.verdict.dataless import is_dataless
 from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.recovery import paths
 from requorum.hosts.recovery.backups.fetch import fetch_later
@@ -62,6 +63,16 @@ def newest_revision(host: Host, cluster: Cluster) -> float:
     """
     took_writes = host.facts.api.is_healthy or host.name in cluster.diagnosis.other_cluster
     return math.inf if took_writes else cluster.surveyed_revision(host.etcd)
+
+
+def is_plausible_revision(copied: int, host: Host, cluster: Cluster) -> bool:
+    """Return whether an intact copy of the host's data can have this revision.
+
+    An emptied member can bootstrap a cluster between the survey and its fence, and its control plane writes at once.
+    """
+    if copied <= 0:
+        return False
+    return copied <= newest_revision(host, cluster) or is_dataless(cluster.diagnosis, host.etcd.surveyed)
 
 
 def save_snapshot(executor: Executor, etcd: EtcdMember, cluster: Cluster, when: Literal["before", "after"]) -> None:
