@@ -24,11 +24,9 @@ from requorum.remote.auth import OnLocked, OutOfAttemptsError, log_in
 from requorum.remote.channel import CHUNK, SessionLimitError, SessionLostError, SessionRefusedError, Sink, read_blocks
 from requorum.remote.endpoint import Endpoint
 from requorum.remote.errors import (
-    ChangedHostKeyError,
     LoginRefusedError,
     PortClosedError,
     RemoteError,
-    UnknownHostKeyError,
     UnreachableError,
     UnresolvedError,
 )
@@ -280,9 +278,8 @@ def _open_one(
 
 
 def _at_jump_host(error: Failure, jump: Endpoint, endpoint: Endpoint) -> Failure:
-    separator = ", presents" if isinstance(error, (UnknownHostKeyError, ChangedHostKeyError)) else ":"
     route = f"the jump host {jump.host} ({jump.address} port {jump.port}), on the route to {endpoint.host}"
-    reason = f"{route}{separator} {error.found}"
+    reason = f"{route}: {error.found}"
     return type(error)(endpoint.host, expected=error.expected, found=reason, advice=error.advice, jump=True)
 
 

@@ -141,12 +141,12 @@ def verify(endpoint: Endpoint, key: paramiko.PKey, known: KnownKeys) -> None:
     presented = bytes(key.public_blob.key_blob) if key.public_blob else blob
     parsed = certificate.parse(presented)
     authority = _authority(parsed) if parsed else None
-    shown = f"The host presents the {key.get_name()} key {fingerprint(blob)}"
+    shown = f"the {key.get_name()} key {fingerprint(blob)}"
     if where := _revocation(endpoint, known, presented, {blob, presented, authority or blob}):
         raise ChangedHostKeyError(
             endpoint.host,
             expected="a host key that is not revoked",
-            found=f"{shown}{' or its certificate' if parsed else ''}, revoked in {where}",
+            found=f"{shown}{' or its certificate' if parsed else ''} is revoked in {where}",
             advice="Do not log in. Find out why the key was revoked, then give the host a new one.",
         )
     if any(entry.blob == blob for entry in known.keys):
@@ -247,13 +247,13 @@ def _untrusted(endpoint: Endpoint, key: paramiko.PKey, known: KnownKeys, shown: 
         return UnknownHostKeyError(
             endpoint.host,
             expected=f"a host key known for {names} in {', '.join(map(str, endpoint.known_hosts))}",
-            found=f"{shown}, which is not known{hint}{note}",
+            found=f"{shown} is not known{hint}{note}",
             advice=f"{compare}\n{trust}",
         )
     return ChangedHostKeyError(
         endpoint.host,
         expected=f"the {kind} key known for {known.name} from {entry.file} line {entry.line}",
-        found=f"{shown}, but the known key is {fingerprint(entry.blob)}{note}",
+        found=f"{shown} differs from the known key {fingerprint(entry.blob)}{note}",
         advice="The host may have been reinstalled, or its address may now belong to another machine.\n"
         "Otherwise the connection may be intercepted.\n"
         f"{compare}\nssh-keygen -R {shlex.quote(known.name)} -f {entry.file} && {trust}",

@@ -350,7 +350,7 @@ def test_unknown_host_key_is_refused(lost: Lab, tmp_path: Path) -> None:
     known = known_as(lost, tmp_path / "known", {"etcd-0": "etcd-0", "etcd-1": "etcd-1"})
     line = f"address: {lost.host('etcd-2').address}, lost: true"
     inventory = with_hosts(lost, tmp_path / "i.yaml", {"etcd-2": line}, known_hosts=known)
-    says = ["[host-login-failed] etcd-2.example.com", "SHA256:", "which is not known"]
+    says = ["[host-login-failed] etcd-2.example.com", "SHA256:", "is not known"]
     says += ["Compare the fingerprint on the console of etcd-2.example.com", f">> {known}"]
     refused(lost, "unproven", says, inventory=inventory)
 

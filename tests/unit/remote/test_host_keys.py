@@ -46,7 +46,7 @@ def test_changed_key_stops_and_the_command_given_replaces_it(sshd: Sshd, connect
     assert "line 1" in error.expected
     assert (
         error.found
-        == f"The host presents the ssh-ed25519 key {fingerprint(sshd.host_key)}, but the known key is {fingerprint(other)}"
+        == f"the ssh-ed25519 key {fingerprint(sshd.host_key)} differs from the known key {fingerprint(other)}"
     )
     trust(error.advice)
     connect_to(sshd.host(known_hosts=known)).connect()
@@ -71,7 +71,7 @@ def test_a_bad_jump_host_key_is_attributed_to_the_jump_host(
     with pytest.raises(ChangedHostKeyError if changed else UnknownHostKeyError) as caught:
         connect_to(sshd.host()).run("true")
     error = caught.value
-    route = f"the jump host jump (127.0.0.1 port {jump.port}), on the route to {NAME}, presents the ssh-ed25519 key "
+    route = f"the jump host jump (127.0.0.1 port {jump.port}), on the route to {NAME}: the ssh-ed25519 key "
     assert (error.host, error.jump) == (NAME, True)
     assert error.found.startswith(f"{route}{fingerprint(jump.host_key)}")
     assert "on the console of jump:" in error.advice
