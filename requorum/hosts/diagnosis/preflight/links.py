@@ -67,11 +67,13 @@ def _has_failed(link: Link, target: HostFacts) -> bool:
 
 
 def _should_answer(target: HostFacts) -> bool:
-    """Return whether etcd serves, or was waiting for its peers for the whole time that it was observed."""
+    """Return whether etcd serves, or was listening for its peers for the whole time that it was observed."""
     if target.api.is_healthy:
         return True
     activity = target.activity
-    return activity is not None and activity.state is State.WAITING and not activity.has_exited
+    if activity is None or activity.has_exited:
+        return False
+    return activity.state is State.WAITING and activity.is_listening
 
 
 def _explain(link: Link, source: HostFacts, target: HostFacts) -> list[Problem]:

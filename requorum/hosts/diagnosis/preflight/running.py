@@ -254,6 +254,8 @@ def _describe_status(facts: HostFacts) -> str:
         return shown
     if facts.hung_process:
         return "It hangs. Something may be freezing it, or blocking its log output."
+    if facts.activity and not facts.activity.is_listening:
+        return "It has not opened its ports."
     status = facts.api.status
     if status is None:
         return "It does not report its status."

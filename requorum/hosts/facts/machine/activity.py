@@ -53,6 +53,8 @@ class Activity:
     """The ID and name of the process that locks it out; empty if the host shows none."""
     logged_causes: tuple[LoggedCause, ...] = ()
     """What the last lines of this process point to."""
+    is_listening: bool = True
+    """False if the process has no listening port at all, so that no peer could connect to it."""
 
 
 class _Sample(NamedTuple):
@@ -106,4 +108,4 @@ def parse(output: str, process: Process) -> Activity:
             state = State.BUSY if "young" in values else State.HUNG
     disks = tuple(dict.fromkeys(text for key, text in pairs if key == "disk"))
     lock_holder = "".join(filter(str.isprintable, values.get("lock_holder", "")))
-    return Activity(process, state, disks, lock_holder=lock_holder)
+    return Activity(process, state, disks, lock_holder=lock_holder, is_listening=values.get("listens") != "no")

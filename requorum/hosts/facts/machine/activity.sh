@@ -19,6 +19,10 @@ observe_activity() {
     fi
     echo "answer=$answer"
     etcd_lives "$start_seconds" || echo young=yes
+    # A firewall can refuse a connection too.
+    if [[ $answer == REFUSED* ]] && ! has_listening_socket; then
+        echo listens=no
+    fi
 
     print_activity_sample
     for ((taken = 1; taken < sample_count; taken++)); do
@@ -33,6 +37,13 @@ observe_activity() {
     print_device_of "$etcd_wal_dir"
     [ -n "$waiting_threads" ] || print_foreign_lock
 }
+
+# Succeed if etcd listens on any TCP port. The kernel lists such a socket with the state 0A.
+has_listening_socket() {
+    local inodes
+    inodes=$(find "/proc/$pid/fd" -lname 'socket:*' -printf '%l\n' | tr -cd '0-9\n')
+    grep -qxF "$inodes" <(awk '$4 == "0A" {print $10}' "/proc/$pid/net/tcp" "/proc/$pid/net/tcp6")
+} 2> /dev/null
 
 # Print whether etcd has opened its database, but something else has the lock on it, and what.
 # etcd's log cannot show that, because it has the same line for a database that is slow to open.

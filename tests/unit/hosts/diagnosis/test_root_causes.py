@@ -10,6 +10,7 @@ from requorum.common.decisions import Decisions
 from requorum.etcd.storage.data_dir import unreadable
 from requorum.hosts.diagnosis.addresses import with_move
 from requorum.hosts.diagnosis.preflight.links import check_links
+from requorum.hosts.diagnosis.preflight.running import unknown_cause_problem
 from requorum.hosts.diagnosis.verdict.diagnose import diagnose
 from requorum.hosts.facts.machine import activity
 from requorum.hosts.facts.network.peers import Outcome
@@ -106,6 +107,14 @@ def test_restarting_peer_is_not_a_blocked_port():
     gone = activity.parse("answer=REFUSED\nexited=yes\n", process())
     assert check_links(names(0), [source, replace(target, activity=gone)]) == []
     assert check_links(names(0), [source, stopped(1)]) == []
+
+
+def test_members_that_have_opened_no_port_are_not_blamed_on_a_firewall():
+    closed = activity.parse("answer=REFUSED\nlistens=no\nsample=1 1 1 1 1\nsample=2 1 1 2 1\n", process())
+    hosts = [replace(running(n, outcome=Outcome.REFUSED), activity=closed) for n in THREE]
+    assert check_links(names(*THREE), hosts) == []
+    problem = unknown_cause_problem(hosts, has_quorum=False, may_restart=True)
+    assert "It has not opened its ports." in problem.summary
 
 
 @pytest.mark.parametrize("faulty", [0, 1], ids=["source", "target"])

@@ -5,6 +5,7 @@ from __future__ import annotations
 import fcntl
 import os
 import signal
+import socket
 import subprocess
 import sys
 from collections.abc import Iterator
@@ -60,6 +61,17 @@ def test_process_is_observed(behaviour: str, state: State, tmp_path: Path) -> No
         command = activity.command(settings, process.pid, has_status=False, is_thorough=False)
         said = output_of(f"etcd_data_dir={tmp_path}\n{command}")
     assert activity.parse(said.replace("young=yes\n", ""), PROCESS).state is state
+
+
+@pytest.mark.parametrize("is_listening", [True, False], ids=["another port", "no port"])
+def test_refused_connection_is_told_from_a_process_without_ports(is_listening: bool, tmp_path: Path) -> None:
+    behaviour = ANSWER if is_listening else f"s.close()\n{LOAD}"
+    with fake_etcd(behaviour) as (process, _), socket.socket() as closed:
+        closed.bind(("127.0.0.1", 0))
+        settings = conf(0, ETCD_INITIAL_ADVERTISE_PEER_URLS=f"http://127.0.0.1:{closed.getsockname()[1]}")
+        command = activity.command(settings, process.pid, has_status=False, is_thorough=False)
+        said = output_of(f"etcd_data_dir={tmp_path}\n{command}")
+    assert activity.parse(said, PROCESS).is_listening is is_listening
 
 
 @pytest.mark.parametrize(
