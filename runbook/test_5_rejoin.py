@@ -34,7 +34,7 @@ from requorum.api import (
 )
 
 JOIN_ADVICE = (
-    "Correct the fault on the host (see docs/guides/outage.md), then rerun.\n"
+    "Correct the fault on the host, then rerun.\n"
     "To leave this host out for now, list the other hosts under `rejoin:` in the inventory."
 )
 

@@ -77,7 +77,7 @@ def _interrupt_manual_force(lab: Lab) -> None:
 
 
 def _take_raft_snapshot(lab: Lab) -> None:
-    """Follow docs/guides/outage.md, so that joiners receive the database. It has writes that the truncated WAL lacks."""
+    """Follow `explain learner-not-ready`, so that joiners receive the database. It has writes that the WAL lacks."""
     conf = "/etc/etcd/etcd.conf"
     lab.run("etcd-0", f"echo ETCD_SNAPSHOT_COUNT=1 >> {conf} && systemctl restart etcd")
     lab.run("etcd-0", f"sed -i '/^ETCD_SNAPSHOT_COUNT=1$/d' {conf} && systemctl restart etcd")
@@ -107,7 +107,7 @@ def test_removed_members_return_after_an_interrupted_manual_force_and_a_recovery
     says = [
         "[learner-not-ready] etcd-1.example.com: The learner is at revision ",
         "Rolled back: etcd-0.example.com accepts writes. etcd-1.example.com is no longer a member.",
-        "docs/guides/outage.md",
+        "requorum explain learner-not-ready",
     ]
     assert_outcome(first, exit=1, outcome="failed", verdict="unfinished", says=says)
     assert sorted(REVISIONS_NOTE.findall(first.output)) == [f"{host}.example.com" for host in LOST], first.output

@@ -115,7 +115,21 @@ def _is_bootstrapped(facts: HostFacts, reached: Sequence[HostFacts]) -> bool:
 
 
 def _is_left_by_recovery(old: HostFacts, removers: Sequence[HostFacts]) -> bool:
-    return any(_has_removed(remover, old) and is_removed_by_recovery(remover, old) for remover in removers)
+    for remover in removers:
+        if not _has_removed(remover, old):
+            continue
+        if is_removed_by_recovery(remover, old) or _is_rolled_back_learner(remover, old):
+            return True
+    return False
+
+
+def _is_rolled_back_learner(remover: HostFacts, old: HostFacts) -> bool:
+    """Return whether a recovery has removed a learner that was never promoted. It has only what its leader has sent it."""
+    if old.marker is None:
+        return False
+    changes = [change for change in conf_changes(remover) if change.node_id == own_id(old)]
+    kinds = [change.kind for change in changes]
+    return kinds == ["add-learner", "remove"] and not changes[-1].forced
 
 
 def group_by_history(

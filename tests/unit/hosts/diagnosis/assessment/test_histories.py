@@ -103,6 +103,27 @@ def test_hosts_are_grouped(hosts: list[HostFacts], groups: list[tuple[int, ...]]
     assert [one.names for one in group_by_history(find_hosts_to_compare(hosts))] == [names(*group) for group in groups]
 
 
+@pytest.mark.parametrize(
+    ("kinds", "is_forced", "is_marked", "is_compared"),
+    [
+        (["add-learner", "remove"], False, True, False),
+        (["add-learner", "remove"], False, False, True),
+        (["add-learner", "remove"], True, True, True),
+        (["add-learner", "promote", "remove"], False, True, True),
+        (["remove"], False, True, True),
+    ],
+    ids=["rolled back", "no recovery", "forced out", "promoted", "join not in the WAL"],
+)
+def test_learner_of_a_failed_join_is_no_history(kinds, is_forced, is_marked, is_compared) -> None:
+    changes = tuple(
+        ConfChange(90 + position, kind, node(1), "", (), forced=is_forced and kind == "remove")
+        for position, kind in enumerate(kinds)
+    )
+    survivor = replace(healthy(0, members(0)), data=data(0, members(0), changes=changes))
+    learner = stopped(1, data(1, members(0, 1, learners=[1])), marker=recovery_marker() if is_marked else None)
+    assert (learner in find_hosts_to_compare([survivor, learner])) is is_compared
+
+
 def test_wal_shows_that_nothing_is_lost_only_if_it_ends_before_the_forced_start() -> None:
     assert is_contained(stopped(1), forced(0, at=101))
     assert not is_contained(stopped(1), forced(0, at=100))
