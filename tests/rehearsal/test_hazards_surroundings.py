@@ -129,7 +129,7 @@ def test_unfinished_runs_with_different_survivors_are_refused(lost: Lab) -> None
     put(lost, "etcd-1", marker.PATH, marker_text(lost, "20261105T040000Z", "etcd-1"), mode="0600")
     line = "recovery 20261105T0{}0000Z by ada@desk, survivor {}.example.com"
     says = [f"etcd-{n}.example.com: {line.format(3 + n, f'etcd-{n}')}" for n in (0, 1)]
-    says.append(f"On the hosts with the other marker, run: rm {marker.PATH}")
+    says += ["[conflicting-recoveries]", "rerun with `--survivor etcd-0.example.com`"]
     refused(lost, "unproven", says)
 
 

@@ -311,8 +311,8 @@ def test_the_masters_have_rebooted_since_the_loss(labs: Labs) -> None:
         ("static-pod", TO_FLOW_STYLE, f"{MANIFEST}, line 1: livenessProbe must be in block style"),
         (
             "static-pod",
-            "sed -i 's/^ETCD_DATA_DIR=.*/&   # ssd/' /etc/etcd/etcd.conf",
-            "etcd.conf, line 3: a shell may read",
+            "sed -i 's/^ETCD_DATA_DIR=.*/ETCD_DATA_DIR=$(cat data-dir)/' /etc/etcd/etcd.conf",
+            "etcd.conf, line 3: the shell takes the value of ETCD_DATA_DIR from outside this file",
         ),
         (
             "container",

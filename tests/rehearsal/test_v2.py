@@ -149,8 +149,12 @@ def test_etcdctl_without_a_backup_command(labs: Labs) -> None:
     """A fake etcdctl lacks the command. The copied data is the only backup, and its keys are read and compared."""
     lab = lab_of(labs, "bookworm")
     writes = lost(lab)
-    wrapper = '#!/bin/bash\n/usr/bin/etcdctl.real "$@" 2>&1 | if [ "$1" = --help ]; then grep -v \'^ *backup \'; else cat; fi\n'
-    wrap_etcdctl(lab, wrapper + 'exit "${PIPESTATUS[0]}"\n')
+    wrapper = [
+        "#!/bin/bash",
+        '[ "$1" = --help ] || exec /usr/bin/etcdctl.real "$@"',
+        "/usr/bin/etcdctl.real --help 2>&1 | grep -v '^ *backup '",
+    ]
+    wrap_etcdctl(lab, "\n".join(wrapper) + "\n")
     done = run(lab)
     assert_recovered(lab, done, writes)
     assert "has no `backup` command" in done.flat
