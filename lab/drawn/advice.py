@@ -15,7 +15,7 @@ _ADVISING_BLOCK = re.compile(r"^(?:next|rerun|then run|caution|to do|warning) .*
 _PROGRAM = r"(?:\S+ -m )?requorum "
 _PASTED = re.compile(rf"^(?:[a-z]+|then run)? +({_PROGRAM}.*)", re.MULTILINE)
 _HOST = r"(?:etcd|cp|master|node)-\d+"
-_HOSTS = rf"{_HOST}[\w.]*(?:(?:, | and | \(likewise ){_HOST}[\w.]*)*\)?"
+_HOSTS = rf"{_HOST}[\w.]*(?:(?:, | and | \(similar on ){_HOST}[\w.]*)*\)?"
 _SET_BY_LAB = ("-i", "--inventory", "--confirm", "--reports")
 
 

@@ -24,7 +24,7 @@ _INCIDENTAL = re.compile(
 def merge_alike(pairs: Iterable[tuple[str, str]]) -> list[tuple[str, str]]:
     """Merge the texts of different hosts that say the same. Return the hosts of each text, and the text.
 
-    If the texts are not identical, the first host's stands for all, and the others are named after "likewise".
+    If the texts are not identical, the first host's stands for all, and the others are named after "similar on".
     """
     distinct, seen, keyed = list(dict.fromkeys(pairs)), Counter[tuple[str, str]](), []
     essences: dict[str, str] = {}
@@ -39,7 +39,7 @@ def merge_alike(pairs: Iterable[tuple[str, str]]) -> list[tuple[str, str]]:
         shown = same[0][1]
         others = ", ".join(host for host, text in same if text != shown)
         hosts = ", ".join(host for host, text in same if text == shown)
-        merged.append((f"{hosts} (likewise {others})" if others else hosts, shown))
+        merged.append((f"{hosts} (similar on {others})" if others else hosts, shown))
     return merged
 
 

@@ -20,7 +20,7 @@ class HostNames:
         any_name = "|".join(map(re.escape, longest_first)) or "(?!)"
         # Commands and flags are matched as a whole, so that they stay as they are.
         self._name = re.compile(rf"^ .*|`[^`]*`|(?<![\w./@-])(?:{any_name})(?![\w/-]|[.:][\w/])", re.MULTILINE)
-        self._subject = re.compile(rf"\A(?:For )?(?:(?:{any_name})(?:, | \(likewise |\))?)+(?=[.:](?:\s|\Z)|\Z)")
+        self._subject = re.compile(rf"\A(?:For )?(?:(?:{any_name})(?:, | \(similar on |\))?)+(?=[.:](?:\s|\Z)|\Z)")
 
     def shorten(self, text: str) -> str:
         """Return a text in which every name stands for its host, such as a list of hosts, with the short names."""

@@ -180,7 +180,7 @@ def test_the_outcome_names_the_outside_cause_and_its_hosts(code: int, output: st
 
 
 REFUSAL = """\
-cause     [a-code] etcd-0.example.com (likewise
+cause     [a-code] etcd-0.example.com (similar on
           etcd-1.example.com): It logged:
             reboot is required
 details   python -m requorum explain a-code

@@ -19,7 +19,7 @@ from requorum.plugin.output.alike import merge_advice, merge_alike, merge_tasks
 )
 def test_names_times_pids_and_addresses_do_not_matter(text: str) -> None:
     pairs = [(f"etcd-{n}.example.com", text.format(n=n, other=1 - n)) for n in (0, 1)]
-    assert merge_alike(pairs) == [("etcd-0.example.com (likewise etcd-1.example.com)", pairs[0][1])]
+    assert merge_alike(pairs) == [("etcd-0.example.com (similar on etcd-1.example.com)", pairs[0][1])]
 
 
 @pytest.mark.parametrize(

@@ -26,4 +26,4 @@ def test_members_that_are_replaced_for_one_reason_share_a_paragraph(tmp_path):
 def test_members_at_different_points_of_a_crash_loop_share_a_paragraph():
     starting = "etcd is activating (start). It has ended like that 2 times in a row."
     waiting = "etcd is activating (auto-restart). It has ended like that 3 times in a row."
-    assert merge_alike([("m0", starting), ("m2", waiting)]) == [("m0 (likewise m2)", starting)]
+    assert merge_alike([("m0", starting), ("m2", waiting)]) == [("m0 (similar on m2)", starting)]
