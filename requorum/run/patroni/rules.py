@@ -81,8 +81,13 @@ def choose_kept_keys(cluster: PatroniCluster, states: Mapping[str, NodeState]) -
     if answers and not _is_election_paused(answers):
         return cluster
     leaders = [name for name, node in answers.items() if node.is_standby_leader]
-    keeps = {"leader": leaders == [cluster.leader], "config": cluster.is_paused and (cluster.is_standby or not leaders)}
-    return replace(cluster, kept=tuple(name for name, is_kept in keeps.items() if is_kept))
+    kept = []
+    if leaders == [cluster.leader]:
+        kept.append("leader")
+    is_same_kind = cluster.is_standby or not leaders
+    if cluster.is_paused and is_same_kind:
+        kept.append("config")
+    return replace(cluster, kept=tuple(kept))
 
 
 def _find_answers(cluster: PatroniCluster, states: Mapping[str, NodeState]) -> dict[str, NodeState]:
@@ -155,30 +160,55 @@ def _find_obstacles(cluster: PatroniCluster, answers: Mapping[str, NodeState]) -
 
 
 def _describe_risk(cluster: PatroniCluster, running: Mapping[str, NodeState], is_preliminary: bool) -> str:
+    """Return why the next leader may lack transactions; empty if it will have them all."""
     if not running:
         return "No node reports its WAL position."
-    best = max((node.timeline, node.position) for node in running.values())
-    if leaders := [node for node in running.values() if node.is_leader]:  # No replica competes with a running primary.
-        return "" if [node.timeline for node in leaders] == [best[0]] else "A former primary still accepts writes."
-    if is_preliminary:
-        running = {name: replace(node, timeline=best[0]) for name, node in running.items()}
-        best = best[0], max(node.position for node in running.values())
-    eligible = [node for node in running.values() if node.may_promote]
-    winner = max(eligible, key=lambda node: (node.position, -node.timeline), default=None)
-    if winner is not None and (winner.timeline, winner.position) != best:
+    newest_timeline = max(node.timeline for node in running.values())
+
+    # No replica competes with a running primary. It must be the only one, and no node may have been promoted after it.
+    if leader_timelines := [node.timeline for node in running.values() if node.is_leader]:
+        return "" if leader_timelines == [newest_timeline] else "A former primary still accepts writes."
+
+    replicas = running
+    if is_preliminary:  # The timelines may come from a cache, so they are taken to be equal.
+        replicas = {name: replace(node, timeline=newest_timeline) for name, node in running.items()}
+    if _may_elect_outdated_node(replicas):
         return "The node with the latest transactions would not win the election."
-    if cluster.leader and len(running) == len(cluster.nodes):
-        followers = {name for node in running.values() for name in node.followers}
-        if all(node.is_streaming for node in running.values()) and running.keys() - followers:
+
+    # A primary's key under `members/` expires with the leader key. Without the latter, `nodes` may lack the primary.
+    if cluster.leader and len(replicas) == len(cluster.nodes):
+        if _has_unknown_source(replicas):
             return "The replicas stream from a node that the recovered data does not name."
         return ""
-    # Replicas keep streaming from a demoted primary. A minority may have been cut off while the others failed over.
-    direct = {name for name, node in running.items() if not node.is_cascading}
-    has_last_primary = any(
-        node.followers & direct and not node.is_streaming and node.timeline == best[0] for node in running.values()
-    )
-    is_majority = 2 * len(running) > len(cluster.nodes)
-    return "" if has_last_primary and is_majority else "The node that was the primary last may be missing."
+
+    # A minority may have been cut off while the others failed over.
+    is_majority = 2 * len(replicas) > len(cluster.nodes)
+    if is_majority and _has_demoted_primary(replicas, newest_timeline):
+        return ""
+    return "The node that was the primary last may be missing."
+
+
+def _may_elect_outdated_node(replicas: Mapping[str, NodeState]) -> bool:
+    """Return whether the election may be won by a node that is not furthest along the newest timeline."""
+    eligible = [node for node in replicas.values() if node.may_promote]
+    if not eligible:
+        return False  # `_find_obstacles` reports this.
+    # Patroni compares WAL positions. Either of two equal ones can win, so the one on the older timeline is assumed to.
+    winner = max(eligible, key=lambda node: (node.position, -node.timeline))
+    return (winner.timeline, winner.position) != max((node.timeline, node.position) for node in replicas.values())
+
+
+def _has_unknown_source(replicas: Mapping[str, NodeState]) -> bool:
+    """Return whether all these nodes stream, and one of them from a node that is not among them."""
+    followers = {name for node in replicas.values() for name in node.followers}
+    return all(node.is_streaming for node in replicas.values()) and bool(replicas.keys() - followers)
+
+
+def _has_demoted_primary(replicas: Mapping[str, NodeState], timeline: int) -> bool:
+    """Return whether this timeline's primary is among the nodes. It streams from no one, and replicas still stream from it."""
+    direct = {name for name, node in replicas.items() if not node.is_cascading}
+    sources = [node for node in replicas.values() if node.followers & direct]
+    return any(node.timeline == timeline and not node.is_streaming for node in sources)
 
 
 def cannot_remove(host: str, reason: str) -> Problem:
