@@ -2,11 +2,23 @@
 
 If the current file is the original minus some hosts, the new text is derived from the original. The file is then
 identical to the original once all hosts are back. If the operator has edited the file, only the necessary lines change.
+
+A "host" is a name in Requorum's inventory, and an "entry" is a name in [etcd]. The record (`Original`) holds entries:
+
+                         `out` and `first`              `before` and `first_before`
+    a first recovery     what it removes and moves      empty
+    the same, resumed    what it removes and moves      unchanged
+    a later recovery     all that is removed or moved   what the earlier recoveries have left
+    an abort             `before` and `first_before`    unchanged
+
+To remove hosts, call `with_edits` first, so that the original has the operator's changes. Pass its result to
+`new_first_host`, `edited`, `outside` and `original_record`.
 """
 
 from __future__ import annotations
 
 from collections.abc import Collection, Mapping
+from contextlib import suppress
 from dataclasses import dataclass, replace
 
 from requorum.etcd.api.responses import Member
@@ -91,84 +103,107 @@ def voter_hosts(inventory: Inventory, survey: Survey, members: Collection[Member
     return {name for m in voters_of(members) if (name := host_of(m, inventory, survey))}
 
 
-def _read(file: AnsibleFile) -> tuple[Ansible, Ansible | None]:
-    """Parse the current file. Also return the original, if the current file is just the original minus some hosts."""
+@dataclass(frozen=True)
+class _Versions:
+    """The file as it is, and as it was before a recovery removed entries."""
+
+    present: Ansible
+    original: Ansible
+    """The present file if there is no record."""
+    is_edited_by_operator: bool
+    """The present file is not just the original minus some entries."""
+
+
+def _read(file: AnsibleFile) -> _Versions:
     present = Ansible(file.path, file.text)
     if file.record is None:
-        return present, present
+        return _Versions(present, present, is_edited_by_operator=False)
     original = Ansible(file.path, file.original)
-    gone = [host for host in original.hosts if host not in present.hosts]
-    first_hosts = {file.record.first, file.record.first_before, ""}
+    entries_out = [entry for entry in original.hosts if entry not in present.hosts]
+    # The record and the file are written in turn, so an interrupted run can have left any of these at the top.
+    first_entries = {file.record.first, file.record.first_before, ""}
     try:
-        is_unedited = any(_original_without(file, original, gone, first) == file.text for first in first_hosts)
+        is_unedited = any(_original_without(file, original, entries_out, first) == file.text for first in first_entries)
     except NotEditableError:
         is_unedited = False
-    return present, original if is_unedited else None
+    return _Versions(present, original, is_edited_by_operator=not is_unedited)
 
 
-def _original_without(file: AnsibleFile, original: Ansible, out: Collection[str], first: str) -> str:
-    """Return the original without the hosts in `out`, with `first` at the top if the original first host is out.
+def _original_without(file: AnsibleFile, original: Ansible, entries_out: Collection[str], first: str) -> str:
+    """Return the original without these entries, with `first` at the top if the original first entry is out.
 
     Raises NotEditableError.
     """
-    return _ordered(file, original.without(out), original, first)
+    return _ordered(file, original.without(entries_out), original, first)
 
 
 def _ordered(file: AnsibleFile, text: str, original: Ansible, first: str, moved: str = "") -> str:
-    """Put `first` at the top of [etcd] while the original first host is out; otherwise return `moved` to its place.
+    """Put `first` at the top of [etcd] while the original first entry is out; otherwise return `moved` to its place.
 
     If a line cannot be moved, the text is returned unchanged. That is reported, and does not stop the recovery.
     """
-    edited_file = Ansible(file.path, text)
-    stay = [name for name in original.hosts if name in edited_file.hosts]
-    try:
-        if stay[:1] != list(original.hosts[:1]):
-            return edited_file.moved(first, (first, *edited_file.hosts)) if first in edited_file.hosts[1:] else text
-        is_misplaced = moved in stay and stay != [name for name in edited_file.hosts if name in stay]
-        return edited_file.moved(moved, original.hosts) if is_misplaced else text
-    except (NotEditableError, MalformedError):
-        return text
+    new = Ansible(file.path, text)
+    original_order = [entry for entry in original.hosts if entry in new.hosts]
+    new_order = [entry for entry in new.hosts if entry in original_order]
+    is_first_out = original_order[:1] != list(original.hosts[:1])
+    with suppress(NotEditableError, MalformedError):
+        if is_first_out and first in new.hosts[1:]:
+            return new.moved(first, (first, *new.hosts))
+        if not is_first_out and moved in original_order and new_order != original_order:
+            return new.moved(moved, original.hosts)
+    return text
 
 
-def new_first_host(inventory: Inventory, file: AnsibleFile, out: Collection[str], holders: Collection[str]) -> str:
-    """Return the entry to move to the top of [etcd] while the hosts in `out` are out; empty if none has to move.
+def new_first_host(
+    inventory: Inventory, file: AnsibleFile, hosts_out: Collection[str], holders: Collection[str]
+) -> str:
+    """Return the entry to move to the top of [etcd] while these hosts are out; empty if none has to move.
 
     openshift-ansible assumes that the first host has the CA. If that host is out, one of `holders` takes its place.
-    A host that was moved to the top stays there unless it lacks the CA and another host is known to have it.
     """
-    present, original = _read(file)
-    before = original or (Ansible(file.path, file.original) if file.record else present)
-    names = match_hosts(inventory, before, file.known).names
-    gone = {names[host] for host in out if host in names}
-    stay = [name for name in before.hosts if name in present.hosts or name in names.values() if name not in gone]
-    if not stay or stay[0] == before.hosts[0]:
+    versions = _read(file)
+    entry_of = match_hosts(inventory, versions.original, file.known).names
+    # An entry that matches no host is not put back, so it counts only if the file still has it.
+    possible = {*versions.present.hosts, *entry_of.values()} - _entries(entry_of, hosts_out)
+    remaining = [entry for entry in versions.original.hosts if entry in possible]
+    if not remaining or remaining[0] == versions.original.hosts[0]:
         return ""
-    known = [name for name in stay if name in {names[host] for host in holders if host in names}]
-    kept = file.record.first if file.record else ""
-    first = kept if kept in (known or stay) else known[0] if known else ""
-    return first if first != stay[0] else ""
+
+    with_ca = [entry for entry in remaining if entry in _entries(entry_of, holders)]
+    # An entry that was moved to the top stays there, unless it lacks the CA and another is known to have it.
+    if file.record and file.record.first in (with_ca or remaining):
+        first = file.record.first
+    elif with_ca:
+        first = with_ca[0]
+    else:
+        return ""
+    return "" if first == remaining[0] else first
 
 
-def edited(inventory: Inventory, file: AnsibleFile, out: Collection[str], first: str = "") -> str:
-    """Return the text with the hosts in `out` removed from [etcd] and all other hosts restored.
+def _entries(entry_of: Mapping[str, str], hosts: Collection[str]) -> set[str]:
+    """Return the entries of those hosts that have one."""
+    return {entry_of[host] for host in hosts if host in entry_of}
 
-    `first` is the entry to put at the top while the original first host is out. Raises NotEditableError.
+
+def edited(inventory: Inventory, file: AnsibleFile, hosts_out: Collection[str], first: str = "") -> str:
+    """Return the text with these hosts removed from [etcd] and all other hosts restored.
+
+    `first` is the entry to put at the top while the original first entry is out. Raises NotEditableError.
     """
-    present, original = _read(file)
-    if original is not None:
-        matches = match_hosts(inventory, original, file.known)
-        unknown = {name for name in matches.unknown if name not in present.hosts}
-        away = {matches.names[host] for host in out if host in matches.names} | unknown
-        return _original_without(file, original, away, first)
-    listed = match_hosts(inventory, present, file.known).names
-    text = present.without({listed[host] for host in out if host in listed})
-    before = Ansible(file.path, file.original)
-    names = match_hosts(inventory, before, file.known).names
-    # A host that has left Requorum's inventory was replaced. A host that is listed again may have a new name.
-    back = {name for host, name in names.items() if host not in {*out, *listed}}
-    back &= {*file.record.out} if file.record else set()
-    text = Ansible(file.path, text).with_restored(before, back)
-    return _ordered(file, text, before, first, file.record.first if file.record else "")
+    versions = _read(file)
+    matches = match_hosts(inventory, versions.original, file.known)
+    if file.record is None or not versions.is_edited_by_operator:
+        # A removed entry whose host has left Requorum's inventory was replaced, and stays out.
+        replaced = {entry for entry in matches.unknown if entry not in versions.present.hosts}
+        return _original_without(file, versions.original, _entries(matches.names, hosts_out) | replaced, first)
+
+    listed = match_hosts(inventory, versions.present, file.known).names
+    text = versions.present.without(_entries(listed, hosts_out))
+    # A host that is listed again may have a new entry. An entry that the operator has removed stays out.
+    returning_hosts = matches.names.keys() - {*hosts_out, *listed}
+    returning = _entries(matches.names, returning_hosts) & set(file.record.out)
+    text = Ansible(file.path, text).with_restored(versions.original, returning)
+    return _ordered(file, text, versions.original, first, moved=file.record.first)
 
 
 def with_edits(inventory: Inventory, file: AnsibleFile) -> AnsibleFile:
@@ -177,32 +212,35 @@ def with_edits(inventory: Inventory, file: AnsibleFile) -> AnsibleFile:
     Such an edit may add a host that replaced a lost one, or that came back. Hosts that are still out keep their
     entries in the merged original, unless the group now lists them under another name.
     """
-    present, original = _read(file)
+    versions = _read(file)
+    present, original = versions.present, versions.original
     if file.record is None or set(file.record.out) <= set(present.hosts):
         return replace(file, record=None, original="")  # All hosts are back, so the record is obsolete.
-    if original is not None:
+    if not versions.is_edited_by_operator:
         return file
-    before, listed = Ansible(file.path, file.original), match_hosts(inventory, present, file.known).names
-    back = {name for host, name in match_hosts(inventory, before, file.known).names.items() if host in listed}
+    listed_hosts = match_hosts(inventory, present, file.known).names.keys()
+    listed_again = _entries(match_hosts(inventory, original, file.known).names, listed_hosts)
     try:
-        text = present.with_restored(before, {*file.record.out} - back)
+        text = present.with_restored(original, set(file.record.out) - listed_again)
     except NotEditableError:
         return file
     if present.hosts[:1] == (file.record.first,):  # Otherwise the operator has reordered the group.
-        text = _ordered(file, text, before, "", file.record.first)
+        text = _ordered(file, text, original, "", moved=file.record.first)
     return replace(file, original=text, record=replace(file.record, sha256=replace(file, text=text).sha256))
 
 
 def restored(file: AnsibleFile) -> str:
     """Return the text with [etcd] as the aborted recovery found it. Raises NotEditableError."""
-    present, original = _read(file)
-    taken = [name for name in file.record.out if name not in file.record.before] if file.record else []
-    if original is not None:
-        out = [n for n in original.hosts if n not in present.hosts and n not in taken]
-        return _original_without(file, original, out, file.record.first_before if file.record else "")
-    before = Ansible(file.path, file.original)
-    text = present.with_restored(before, taken)
-    return _ordered(file, text, before, file.record.first_before, file.record.first) if file.record else text
+    if file.record is None:
+        return file.text
+    versions = _read(file)
+    present, original = versions.present, versions.original
+    returning = [entry for entry in file.record.out if entry not in file.record.before]
+    if not versions.is_edited_by_operator:
+        entries_out = [entry for entry in original.hosts if entry not in {*present.hosts, *returning}]
+        return _original_without(file, original, entries_out, file.record.first_before)
+    text = present.with_restored(original, returning)
+    return _ordered(file, text, original, file.record.first_before, moved=file.record.first)
 
 
 def absent(inventory: Inventory, file: AnsibleFile) -> set[str]:
@@ -215,28 +253,31 @@ def taken_out(inventory: Inventory, file: AnsibleFile) -> tuple[str, ...]:
     """Return the hosts that a recovery removed from [etcd] and has not restored; none if the file is not edited."""
     if not file.editable or file.record is None or manual_edit_reason(file):
         return ()
-    names = match_hosts(inventory, Ansible(file.path, file.original), file.known).names
+    entry_of = match_hosts(inventory, Ansible(file.path, file.original), file.known).names
     present = Ansible(file.path, file.text)
     listed = {*present.hosts, *match_hosts(inventory, present, file.known).names}  # It may be back under another name.
-    return tuple(h for h in inventory.host_names if (n := names.get(h)) in file.record.out and not listed & {h, n})
+    removed = [host for host in inventory.host_names if entry_of.get(host) in file.record.out]
+    return tuple(host for host in removed if host not in listed and entry_of[host] not in listed)
 
 
-def outside(inventory: Inventory, file: AnsibleFile, text: str) -> tuple[str, ...]:
+def outside(file: AnsibleFile, text: str) -> tuple[str, ...]:
     """Return the entries of the original [etcd] that `text` lacks."""
-    present, original = _read(file)
-    before = original or (Ansible(file.path, file.original) if file.record else present)
-    hosts = Ansible(file.path, text).hosts
-    return tuple(name for name in before.hosts if name not in hosts)
+    entries = Ansible(file.path, text).hosts
+    return tuple(entry for entry in _read(file).original.hosts if entry not in entries)
 
 
-def original_record(file: AnsibleFile, recovery: str, copy: str, out: tuple[str, ...], first: str = "") -> Original:
-    """Return the record to save before the hosts in `out` are removed. An earlier saved original stays in use."""
-    old = file.record
-    if old is None or set(old.out) <= set(Ansible(file.path, file.text).hosts):
-        return Original(str(file.path), recovery, copy, file.sha256, file.mode, file.owner, out, first=first)
-    still = tuple(name for name in old.out if name not in Ansible(file.path, file.text).hosts)
-    before, was = (old.before, old.first_before) if old.recovery == recovery else (still, old.first)
-    return replace(old, recovery=recovery, out=out, before=before, first=first, first_before=was)
+def original_record(
+    file: AnsibleFile, recovery: str, copy: str, entries_out: tuple[str, ...], first: str = ""
+) -> Original:
+    """Return the record to save before these entries are removed. An earlier saved original stays in use."""
+    record = file.record
+    present = Ansible(file.path, file.text)
+    still_out = tuple(entry for entry in record.out if entry not in present.hosts) if record else ()
+    if record is None or not still_out:
+        return Original(str(file.path), recovery, copy, file.sha256, file.mode, file.owner, entries_out, first=first)
+    if record.recovery != recovery:  # An abort of this recovery must not undo the earlier ones.
+        record = replace(record, recovery=recovery, before=still_out, first_before=record.first)
+    return replace(record, out=entries_out, first=first)
 
 
 def edit_obstacles(inventory: Inventory, file: AnsibleFile, leaving: Collection[str]) -> list[str]:

@@ -168,7 +168,7 @@ class AnsibleGroup:
             save_original = [WriteLocalCopy(CONTROL_NODE, str(full_copy), file.original, mode="0600")]
         text, first = self._without(file, {*self.leaving, *edits.absent(inventory, file)})
         copy = str(self.copy.relative_to(reports))
-        removed = edits.outside(inventory, file, text)
+        removed = edits.outside(file, text)
         record = edits.original_record(file, self._run.recovery, copy, removed, first)
         edit = _edit(file, text)
         # The record comes before the edit, so that an interrupted run can resume.
@@ -188,7 +188,7 @@ class AnsibleGroup:
         if self.manual_reason or file.record is None:
             return []
         text, first = self._without(file, set(run.inventory.host_names) - self._members(cluster))
-        record = replace(file.record, out=edits.outside(run.inventory, file, text), first=first)
+        record = replace(file.record, out=edits.outside(file, text), first=first)
         return [*_edit(file, text), self._update(record)]
 
     def still_out(self, cluster: Cluster) -> list[str]:

@@ -33,7 +33,7 @@ def file(
 def test_removing_and_restoring_hosts_gives_the_original() -> None:
     alone = ansible_edits.edited(OURS, file(PLAIN), names(1, 2))
     assert alone == ALONE
-    noted = ansible_edits.original_record(file(PLAIN), "r1", "copy", ansible_edits.outside(OURS, file(PLAIN), alone))
+    noted = ansible_edits.original_record(file(PLAIN), "r1", "copy", ansible_edits.outside(file(PLAIN), alone))
     assert (noted.out, noted.before, noted.recovery) == (names(1, 2), (), "r1")
     then = file(alone, PLAIN, out=noted.out)
     assert ansible_edits.taken_out(OURS, then) == names(1, 2)
