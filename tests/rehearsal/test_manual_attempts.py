@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import tarfile
 from collections.abc import Callable
+from contextlib import closing
 from pathlib import Path
 
 import pytest
@@ -149,7 +150,10 @@ def test_flag_is_left_in_the_manifest_of_kubeadm(labs: Callable[..., Lab]) -> No
     wait.until(lambda: not any(lab.run(host, "pidof etcd || true").stdout for host in lab.hosts), "etcd has ended", 60)
     lab.run("cp-0", rf"sed -i 's/^    - etcd$/&\n    - --force-new-cluster/' {MANIFESTS}/etcd.yaml")
     lab.run("cp-0", "systemctl start kubelet")
-    kubernetes.wait_ready(lab, ["cp-0"])
+    # The API server can be ready before it reaches etcd again. A read of one object always goes to etcd.
+    with closing(kubernetes.api(lab, "cp-0")) as api:
+        path = f"{kubernetes.CONFIG_MAPS}/before-0"
+        wait.until_passes(lambda: api.request("GET", path), "the API server reads from etcd", 180)
     objects |= create(lab, "cp-0", "after")
     done = run(lab, "--survivor", "cp-0.example.com", "--accept-loss")
     assert_outcome(done, exit=0, outcome="recovered", verdict="unfinished", says=["2 separate histories"])

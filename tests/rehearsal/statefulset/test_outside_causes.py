@@ -49,7 +49,8 @@ def test_a_probe_that_kills_etcd(deploy, tmp_path):
 
 
 def test_a_full_volume(deploy, tmp_path):
-    etcd = deploy(members=1, volume_mib=200)
+    # The kubelet may restart etcd while Requorum reads the volume. There must still be room beside its spare segment.
+    etcd = deploy(members=1, volume_mib=300)
     user = User(etcd, tmp_path)
     etcd.stop(0)
     for spare in etcd.volume(0).glob("wal/*.tmp"):
