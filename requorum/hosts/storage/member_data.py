@@ -269,7 +269,7 @@ def _unapplied(
             reread, entries = scan.read(segments, data.consistent_index)
             has_grown = reread.end != log.end or reread.commit != log.commit
             if (reread.last_term, reread.last_index) != data.last if may_vote else has_grown:
-                raise DataError("the WAL has changed since it was read: is etcd running?")
+                raise DataError("the WAL has changed since it was read, so etcd may be running")
             is_short = reread.needs_more or reread.first_index is None or reread.first_index > first_needed
             if not is_short or len(segments) < newest:
                 yield _Unapplied(entries, path)

@@ -113,8 +113,7 @@ class Selection:
     @property
     def exposed(self) -> list[str]:
         """The kept members that run without a quorum of their own. Another history's leader can send them entries."""
-        has_other_leader = any(facts.api.is_healthy for facts in self.discarded)
-        if self.kept is None or not has_other_leader:
+        if self.kept is None or not _can_have_leader(self.discarded):
             return []
         running = [facts for facts in self.kept.hosts if facts.unit.is_running or facts.processes]
         return [facts.name for facts in running if not facts.api.is_healthy or facts in self.in_mixed_quorum]
@@ -414,6 +413,15 @@ def _find_shortfall(kept: History, other: History, compare: Compare | None) -> S
     if not compare:
         return Shortfall(doubt="Its keys were not compared.")
     return compare(kept.best, other.best)
+
+
+def _can_have_leader(hosts: Sequence[HostFacts]) -> bool:
+    """Return whether one of these members serves, or whether enough of them run to elect a leader at any moment."""
+    if any(facts.api.is_healthy for facts in hosts):
+        return True
+    running = [facts for facts in hosts if facts.processes]
+    running_ids = {own_id(facts) for facts in running}
+    return any(len(voters & running_ids) >= quorum_of(len(voters)) for voters in map(voter_ids, running))
 
 
 def ask_for_choice(selection: Selection, flags: Decisions, advice: str = "") -> Problem:

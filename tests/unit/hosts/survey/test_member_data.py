@@ -86,7 +86,7 @@ def test_a_wal_that_changed_since_it_was_read_is_reported(tmp_path: Path) -> Non
     data = read_data(LocalShell(), host.conf.wal_dir, host.conf.snap_dir, read_image(Sample("3.4.23").db("m0")))  # type: ignore[arg-type]
     assert data.log is not None
     before = replace(data, log=replace(data.log, commit=data.log.commit - 1))
-    with pytest.raises(DataError, match="is etcd running"):
+    with pytest.raises(DataError, match="etcd may be running"):
         compute_expected_state(LocalShell(), host, before, data.last_committed)  # type: ignore[arg-type]
 
 

@@ -83,6 +83,13 @@ def test_with_the_two_lines_the_survivor_is_forced(is_serving: bool) -> None:
     assert (found.is_survivor_exposed, found.stopped_after_abort) == (False, ())
 
 
+@pytest.mark.parametrize(("second", "is_exposed"), [(leaderless, True), (stopped, False)])
+def test_running_survivor_is_protected_if_the_others_can_elect_a_leader(second, is_exposed) -> None:
+    hosts = survey(leaderless(0, old(0)), leaderless(1, new(1)), second(2, new(2)))
+    diagnosis = diagnose(ACCEPTING, hosts)
+    assert (diagnosis.verdict, diagnosis.is_survivor_exposed) == (Verdict.LOST, is_exposed)
+
+
 def test_running_survivor_is_protected() -> None:
     hosts = survey(leaderless(0, old(0)), *others())
     assert f"Decide soon: etcd is running on {name(0)}" in advice(diagnose(inventory(), hosts))
