@@ -6,6 +6,7 @@ import re
 
 from requorum.common.parsing.etcd_log import readable_log
 from requorum.common.parsing.urls import HIDDEN
+from requorum.common.text import excerpt
 from requorum.remote.recording import recorded_errors
 
 _BARE_CREDENTIALS = re.compile(r"[^\s\"/:]+:(?!//\[redacted\]@)\S+@")
@@ -15,4 +16,4 @@ _BARE_CREDENTIALS = re.compile(r"[^\s\"/:]+:(?!//\[redacted\]@)\S+@")
 def quote_line(text: str) -> str:
     """Return the message of a log line without secrets and control characters, and short enough to show."""
     message = _BARE_CREDENTIALS.sub(f"{HIDDEN}@", readable_log(recorded_errors(text)))
-    return "".join(filter(str.isprintable, message))[:240]
+    return excerpt("".join(filter(str.isprintable, message)), limit=240)

@@ -85,6 +85,11 @@ def test_repeated_errors_are_quoted_once():
     assert parse_errors(output) == ("cluster ID mismatch", "failed after 8ms")
 
 
+def test_long_error_shows_that_it_is_cut():
+    (error,) = parse_errors(logged((10, "failed: " * 40)))
+    assert (len(error), error[-1]) == (240, "…")
+
+
 @pytest.mark.parametrize("address", ["http://ada:hunter2@proxy", "ada:hunter2@proxy", "http://ada:hunter2/x@proxy"])
 def test_quoted_errors_have_no_password(address):
     (error,) = parse_errors(logged((10, f'invalid proxy address "{address}"')))
