@@ -27,7 +27,7 @@ def test_second_unit_is_ambiguous_until_the_member_is_named_and_is_then_left_run
         lab3.run(host, "systemctl daemon-reload && systemctl start kv@events")
     pids = [lab3.run(host, "systemctl show kv@events -p MainPID").stdout for host in hosts]
 
-    says = ["unit-ambiguous", "kv@events.service (active", "etcd.service (active", "`unit: NAME`"]
+    says = ["unit-ambiguous", "kv@events.service (active", "etcd.service (inactive", "`unit: NAME`"]
     refused(lab3, "", says)
 
     keys = ("--identity-file", str(lab3.secrets / "id_ed25519"), "--known-hosts", str(lab3.secrets / "known_hosts"))

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import tarfile
 from pathlib import Path
 
@@ -125,9 +126,20 @@ def test_survivor_that_serves_together_with_the_other_cluster(lab3: Lab, tmp_pat
     _assert_backed_up_and_discarded(lab3, done, "etcd-1")
 
 
+def _raise_term_of_other_cluster(lab: Lab) -> None:
+    """Move its leadership three times, so that the survivor has the lower term and cannot become the leader."""
+    for _ in range(3):
+        statuses = {host: json.loads(lab.etcdctl(host, "endpoint status -w json").stdout)[0]["Status"] for host in LOST}
+        ids = {host: status["header"]["member_id"] for host, status in statuses.items()}
+        (leader,) = (host for host in LOST if statuses[host]["leader"] == ids[host])
+        (follower,) = (host for host in LOST if host != leader)
+        lab.etcdctl(leader, f"move-leader {ids[follower]:x}")
+
+
 def test_crash_looping_survivor(lab3: Lab, tmp_path: Path) -> None:
     """It is killed every two seconds here, so that it keeps meeting the other leader anew."""
     writes, inventory = _other_cluster(lab3), _accepting(lab3, tmp_path)
+    _raise_term_of_other_cluster(lab3)
     _start_survivor(lab3)
     drop_in = "/run/systemd/system/etcd.service.d/loop.conf"
     text = "[Unit]\\nStartLimitIntervalSec=0\\n[Service]\\nRestart=always\\nRestartSec=1\\n"

@@ -24,7 +24,7 @@ from tests.rehearsal.hazards import (
     stop,
     take_port,
 )
-from tests.rehearsal.runbook_runs import assert_outcome, broken, run, written
+from tests.rehearsal.runbook_runs import assert_cluster_complete, assert_outcome, broken, run, written
 
 Labs = Callable[..., Lab]
 CONF = "/etc/etcd/etcd.conf"
@@ -70,12 +70,6 @@ def _default_environment(lab: Lab) -> None:
     )
 
 
-def _force_flag_false(lab: Lab) -> None:
-    start = "[Service]\nExecStart=\nExecStart=/usr/bin/etcd --force-new-cluster=false\n"
-    put(lab, "etcd-0", "/etc/systemd/system/etcd.service.d/flags.conf", start)
-    lab.run("etcd-0", "systemctl daemon-reload")
-
-
 CAUSES: dict[str, tuple[Callable[[Lab], None], list[str]]] = {
     "expired": (_expired, ["/etc/etcd/server.crt expired on", "/etc/etcd/peer.crt expired on"]),
     "no-key": (_no_key, ["/etc/etcd/server.key (ETCD_KEY_FILE) is missing."]),
@@ -85,10 +79,6 @@ CAUSES: dict[str, tuple[Callable[[Lab], None], list[str]]] = {
     "by-hand": (
         _started_by_hand,
         ["runs in handmade.service", "Stop that process by hand", "systemctl start --no-block etcd"],
-    ),
-    "force-flag-false": (
-        _force_flag_false,
-        ["--force-new-cluster is on etcd's command line", "systemctl cat etcd", "Remove --force-new-cluster"],
     ),
 }
 """For each cause: how to produce it on etcd-0, and the phrases that must report it."""
@@ -114,6 +104,16 @@ def test_survivor_that_could_not_restart_is_refused(lab3: Lab, cause: str, runs:
     make(lab3)
     done = refused(lab3, "lost", ["etcd-0.example.com", "Check that the host can be changed", *says])
     assert "CA is not the one that" not in done.flat
+
+
+def test_force_flag_that_is_set_to_false_is_overridden(lab3: Lab) -> None:
+    writes = broken(lab3, LOST, "destroyed")
+    stop(lab3, lab3.hosts)
+    start = "[Service]\nExecStart=\nExecStart=/usr/bin/etcd --force-new-cluster=false\n"
+    put(lab3, "etcd-0", "/etc/systemd/system/etcd.service.d/flags.conf", start)
+    lab3.run("etcd-0", "systemctl daemon-reload")
+    assert_outcome(run(lab3), exit=0, outcome="recovered", verdict="lost", says=["3 of 3 members are healthy"])
+    assert_cluster_complete(lab3, writes)
 
 
 WANTS = """[Unit]

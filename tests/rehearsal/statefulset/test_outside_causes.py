@@ -57,10 +57,14 @@ def test_a_full_volume(deploy, tmp_path):
         spare.unlink()
     faults.fill_volume(etcd, 0)
     etcd.start(0)
-    wait.until(lambda: etcd.is_serving(0), "etcd starts without a spare segment", within=60, every=1)
-    with suppress(LabError):
-        etcd.fill(megabytes=80, prefix="/bulk/")
-    etcd.wait_down(0)
+
+    def write_and_expect_a_crash():
+        with suppress(LabError):
+            etcd.fill(megabytes=80, prefix="/bulk/")
+        etcd.wait_down(0, within=1)
+
+    # etcd never serves if its start already needs a new page of the database.
+    wait.until_passes(write_and_expect_a_crash, "etcd has run out of space", within=180)
     assert_refused(user, "volume-full")
     faults.make_room(etcd, 0)
     user.run("recover")
