@@ -124,7 +124,10 @@ def _is_left_by_recovery(old: HostFacts, removers: Sequence[HostFacts]) -> bool:
 
 
 def _is_rolled_back_learner(remover: HostFacts, old: HostFacts) -> bool:
-    """Return whether a recovery has removed a learner that was never promoted. It has only what its leader has sent it."""
+    """Return whether a recovery has removed a learner that was never promoted.
+
+    A learner cannot lead or vote, so all of its entries came from the leader, and it has no history of its own.
+    """
     if old.marker is None:
         return False
     changes = [change for change in conf_changes(remover) if change.node_id == own_id(old)]
