@@ -20,6 +20,8 @@ from tests.rehearsal.runbook_runs import assert_cluster_complete
 VERSION = os.environ.get("REQUORUM_KUBERNETES") or KUBERNETES_VERSIONS[-1]
 """The version of Kubernetes that is rehearsed."""
 PREFIX = "/registry/configmaps/default/"
+ROOT_CA = "kube-root-ca.crt"
+"""The controller manager creates this ConfigMap when its controllers have started, which can be between two reads."""
 COMPONENTS = ("etcd", "kube-apiserver", "kube-controller-manager", "kube-scheduler")
 
 
@@ -118,6 +120,7 @@ def assert_control_plane(
         for key, one in writer.read_all(lab, wanted[0]).items()
         if key.startswith(PREFIX.encode())
     }
+    stored.pop(ROOT_CA, None)
     assert stored.keys() & set(lost) == set()
     for host in wanted:
         listed = _list(lab, host)
@@ -132,9 +135,17 @@ def assert_control_plane(
 def _list(lab: Lab, host: Host) -> Objects:
     """Return the ConfigMaps that an API server lists, once its watch cache agrees with its plain list."""
     with closing(kubernetes.api(lab, host, timeout=15)) as client:
-        listed = client.config_maps()
-        wait.until(lambda: client.config_maps(cached=True) == listed, f"the cache of {host.short} is current", 10, 0.2)
+        listed = _without_root_ca(client.config_maps())
+
+        def is_cache_current() -> bool:
+            return _without_root_ca(client.config_maps(cached=True)) == listed
+
+        wait.until(is_cache_current, f"the cache of {host.short} is current", 10, 0.2)
     return listed
+
+
+def _without_root_ca(config_maps: Objects) -> Objects:
+    return {name: content for name, content in config_maps.items() if name != ROOT_CA}
 
 
 def _wait_for_renewal(lab: Lab, hosts: Sequence[Host], name: str) -> None:
