@@ -20,7 +20,7 @@ HEADING = ("Case", "Data", "Link", "First write", "Bare first write", "Whole run
 CASE_NAMES = {
     "empty": "Emptied hosts",
     "dead": "Dead hosts",
-    "bump": "Emptied hosts, Kubernetes",
+    "bump": "Emptied hosts, bumped",
     "compacted": "Emptied hosts, compacted Kubernetes data",
     "tail": "Emptied hosts, uncommitted writes",
     "power-loss": "Power loss under load",

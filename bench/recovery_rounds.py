@@ -19,6 +19,7 @@ from bench.steps import Spent
 from bench.timed import PROJECT, Timed, timed
 from bench.writes import acknowledged_at, writing
 from lab import LabError, machine, wait, writer
+from lab.inventory import set_bump_revision
 from lab.parallel import in_parallel
 from lab.spec import Host
 from lab.writer import Write
@@ -29,7 +30,7 @@ STOPPED = "stopped"
 CASES = {
     EMPTY: "the lost hosts come back empty",
     DEAD: "they stay off, and the clock starts with the --lost command that a refusal has printed",
-    BUMP: "as empty, with a Kubernetes key, so Requorum bumps the revision",
+    BUMP: "as empty, and Requorum bumps the revision, which is turned off in the cases without it",
     COMPACTED: "as bump, and the data has a compaction and later history, as that of Kubernetes has",
     TAIL: "as empty, and the survivor has uncommitted WAL entries",
     POWER_LOSS: "as empty, and the survivor loses power too, under write load",
@@ -105,6 +106,8 @@ class Bench:
     def runbook(self, project: Path = PROJECT) -> RecoveryLeg:
         """Measure one recovery by the runbook in `project`. Raises LabError if it is incomplete."""
         self.filled.load(copies_needed=4)  # the backup and the final snapshot, on the host and on the control node
+        # With `auto`, the bump would depend on which member led.
+        set_bump_revision(self.access.inventory, self.case in WITH_BUMP)
         earlier = self._break_cluster()
         printed = runbook.get_refused(self.lab, self.reports, project, self.access) if self.case == DEAD else None
 
@@ -179,7 +182,6 @@ class Bench:
             tail.grow(lab, survivor)
         if self.case == COMPACTED:
             self._compact(survivor)
-        if self.case in WITH_BUMP:
             with closing(lab.client(survivor, 30)) as client:
                 client.put(_KUBERNETES_KEY, b"1")
         lab.break_hosts(lost, "dead" if self.case == DEAD else "destroyed")

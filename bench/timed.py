@@ -42,6 +42,8 @@ def timed(command: Sequence[str], *, exits: int = 0, folder: Path = PROJECT) -> 
     # Imitate an operator's shell: drop the variables of any parent pytest, and let Python cache bytecode.
     others = ("PYTEST_", "REQUORUM_RUN", "PYTHONDONTWRITEBYTECODE", "PYTHONUNBUFFERED")
     environment = {name: value for name, value in os.environ.items() if not name.startswith(others)}
+    if "--reports" in command:  # What a run fetches is then removed with its reports, and not left in the checkout.
+        environment["REQUORUM_FETCH_DIR"] = command[command.index("--reports") + 1]
     with _own_group() as (group, directory), memory.of_group(group) as samples, cpu.of_groups([group]) as cpu_samples:
         enter = f'echo 0 > {shlex.quote(str(directory / "cgroup.procs"))} && exec "$@"'
         began, clock = time.time(), time.monotonic()

@@ -5,31 +5,35 @@ from __future__ import annotations
 from requorum.api import (
     ALWAYS,
     ANSWERS,
-    CERTIFICATE_DAYS,
-    NO_CERTIFICATES,
-    Authority,
     Cluster,
     Host,
     Role,
     Verdict,
+    check_starts_at_boot,
+    command_for,
+    note_each,
+    postcondition,
+    precondition,
+    require,
+    skip,
+    step,
+)
+from requorum.internal import (
+    CERTIFICATE_DAYS,
+    NO_CERTIFICATES,
+    Authority,
+    advise_if_removed,
     boot_state_note,
     check_no_leftovers,
     check_no_pending_restarts,
     check_not_declared_lost,
     check_same_member_list,
-    check_starts_at_boot,
     check_unique_names,
     check_verdict,
-    command_for,
     describe_left_out,
     find_left_behind,
-    note_each,
-    postcondition,
-    precondition,
     reachability,
-    require,
-    skip,
-    step,
+    skip_comparison,
 )
 
 
@@ -39,8 +43,9 @@ def test_reached(host: Host, cluster: Cluster) -> None:
     facts = cluster.run.all_hosts[host.name]
     lost = host.is_etcd_host and cluster.declared_lost(host.name)
     is_left_behind = host.name in find_left_behind(cluster.diagnosis, cluster.reached)
+    retirement = advise_if_removed(host.name, cluster.run.inventory, cluster.diagnosis)
     with precondition("Requorum can log in to the host"):
-        require(reachability(facts, lost=lost, is_left_behind=is_left_behind))
+        require(reachability(facts, lost=lost, is_left_behind=is_left_behind, retirement=retirement))
     note_each(check_not_declared_lost(facts, cluster.diagnosis.members, lost=lost))
 
 
@@ -81,10 +86,10 @@ def test_same_data(cluster: Cluster) -> None:
         differing, skipped = cluster.compare_members()
         assert not differing, "\n".join(differing)
         if skipped:
-            skip(skipped)
+            skip_comparison(skipped)
     members = cluster.diagnosis.members
     if left_out := describe_left_out(cluster, lambda facts: facts.name in members):
-        skip(left_out)
+        skip_comparison(left_out)
 
 
 @step(15, "The member has no alarm", on=Role.MEMBERS, when=ANSWERS, parallel=True)

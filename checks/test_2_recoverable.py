@@ -2,25 +2,18 @@
 
 from __future__ import annotations
 
-from requorum.api import (
-    ALWAYS,
-    ANSWERS,
-    Cluster,
-    Host,
-    Role,
+from requorum.api import ALWAYS, ANSWERS, Cluster, Host, Role, note_each, precondition, require, skip, step
+from requorum.internal import (
     check_backup_not_shared,
     check_compatible,
     check_data_directory,
     check_host,
+    check_lasting,
     check_launcher_scripts,
     check_reaches_peer,
     describe_left_out,
-    note_each,
-    precondition,
-    require,
+    describe_volatile,
     requirement_notes,
-    skip,
-    step,
     try_requirements,
     unknown_version_notes,
 )
@@ -68,6 +61,9 @@ def test_reaches_others(host: Host, cluster: Cluster) -> None:
 def test_data_is_on_disk(host: Host) -> None:
     """A member whose data directory was deleted or replaced keeps serving, and loses everything at its next restart."""
     facts = host.facts
+    with precondition("the data would survive a reboot, unless a file system in memory was mounted for it"):
+        require(check_lasting(host.name, facts.machine.provisions.volatile))
+    note_each(describe_volatile(host.name, facts.machine.provisions.volatile))
     with precondition("the database and WAL that etcd has open are in its configured directories"):
         require(check_data_directory(facts))
         if facts.machine.uid != 0 or not facts.processes:

@@ -1,24 +1,17 @@
-"""Does every other list of members agree with etcd's own? These checks change nothing and can run every day."""
+"""Do the members' settings agree, and does every list of members? These checks change nothing and can run every day."""
 
 from __future__ import annotations
 
-from requorum.api import (
-    ANSWERS,
+from requorum.api import ANSWERS, Cluster, Host, Role, note_each, postcondition, require, skip, step
+from requorum.internal import (
     AnsibleGroup,
-    Cluster,
     FlannelHosts,
-    Host,
     Masters,
-    Role,
     check_no_extra_initial_members,
     check_no_missing_initial_members,
     host_addresses,
     loopback_note,
-    note_each,
-    postcondition,
-    require,
-    skip,
-    step,
+    verify_settings,
 )
 
 
@@ -58,3 +51,9 @@ def test_initial_cluster(host: Host, cluster: Cluster, masters: Masters) -> None
         require(check_no_extra_initial_members(host.facts, members, addresses))
     note_each(check_no_missing_initial_members(host.facts, members, addresses))
     note_each([loopback_note(host.facts, members), masters.unlisted_note(host.facts)])
+
+
+@step(37, "The members have the same settings", on=Role.CONTROL_NODE, when=ANSWERS)
+def test_same_settings() -> None:
+    """A member with other limits or APIs refuses some clients. A difference in tuning only gives a warning."""
+    verify_settings()

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from requorum.api import ANSWERS, Cluster, Role, V2Store, describe_left_out, postcondition, skip, step, wait_for
+from requorum.api import ANSWERS, Cluster, Role, postcondition, step, wait_for
+from requorum.internal import V2Store, describe_left_out, skip_comparison
 
 
 @step(40, "The members have the same v2 keys", on=Role.V2_SURVIVOR, when=ANSWERS)
@@ -18,5 +19,7 @@ def test_same_v2_keys(v2: V2Store, cluster: Cluster) -> None:
         otherwise="Find out which of the two lists etcd is using.",
     ):
         assert v2.lists_that_differ() == []
+    if v2.comparison_note:
+        skip_comparison(v2.comparison_note)
     if left_out := describe_left_out(cluster, lambda facts: facts.api.is_healthy and facts.v2.served):
-        skip(left_out)
+        skip_comparison(f"For the v2 API, {left_out}")

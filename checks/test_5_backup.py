@@ -2,19 +2,8 @@
 
 from __future__ import annotations
 
-from requorum.api import (
-    ALWAYS,
-    ANSWERS,
-    Cluster,
-    Role,
-    compare_with_backups,
-    inspect_newest_backup,
-    note_each,
-    postcondition,
-    require,
-    skip,
-    step,
-)
+from requorum.api import ALWAYS, ANSWERS, Cluster, Role, note_each, postcondition, require, skip, step
+from requorum.internal import compare_with_backups, inspect_newest_backup
 
 
 @step(50, "Check the age of the newest backup", on=Role.CONTROL_NODE, when=ALWAYS)

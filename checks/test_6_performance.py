@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from requorum.api import ALWAYS, Role, step, verify_size, verify_speed
+from requorum.api import ALWAYS, Role, step
+from requorum.internal import verify_size, verify_speed
 
 
 @step(60, "The members are fast enough", on=Role.CONTROL_NODE, when=ALWAYS)

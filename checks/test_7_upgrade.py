@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from requorum.api import ANSWERS, Cluster, Role, step, verify_upgrade
+from requorum.api import ANSWERS, Cluster, Role, step
+from requorum.internal import verify_upgrade
 
 
 @step(70, "Look for obstacles to etcd 3.6", on=Role.CONTROL_NODE, when=ANSWERS)

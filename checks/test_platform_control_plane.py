@@ -2,18 +2,8 @@
 
 from __future__ import annotations
 
-from requorum.api import (
-    ALWAYS,
-    ANSWERS,
-    ControlPlane,
-    Host,
-    Role,
-    postcondition,
-    precondition,
-    require,
-    skip,
-    step,
-)
+from requorum.api import ALWAYS, ANSWERS, Host, Role, postcondition, precondition, require, skip, step
+from requorum.internal import ControlPlane
 
 
 @step(25, "The control plane could be recovered", on=Role.KUBERNETES, when=ALWAYS, parallel=True)

@@ -2,15 +2,8 @@
 
 from __future__ import annotations
 
-from requorum.api import (
-    ALWAYS,
-    Host,
-    Masters,
-    Role,
-    precondition,
-    require,
-    step,
-)
+from requorum.api import ALWAYS, Host, Role, precondition, require, step
+from requorum.internal import Masters
 
 
 @step(23, "The master could be recovered", on=Role.MASTERS, when=ALWAYS, parallel=True)

@@ -57,8 +57,8 @@ etcd:
 #   steps: [site]
 
 # Where configuration and data are backed up before any change. For the room that every etcd host needs there, see
-# docs/start/requirements.md#disk-space. `fetch: true` also copies one backup of the data to the run directory under
-# reports/ on the control node, and verifies the copy.
+# docs/start/requirements.md#disk-space. `fetch: true` also copies one backup of the data to `backup.to`, by default
+# ./backups on the control node, and verifies the copy.
 backup:
   directory: /backup
   fetch: true

@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+import re
+from pathlib import Path
+
 from lab import runtimes
 from lab.spec import ON_MASTERS, Host
 from lab.state import Record
@@ -53,6 +56,14 @@ def text(record: Record, *, confirm: bool = False) -> str:
         f"backup: {{directory: /backup, fetch: true{destination}}}\n"
         f"confirm: {'true' if confirm else 'false'}\n"
     )
+
+
+def set_bump_revision(path: Path, value: bool | None) -> None:
+    """Set `etcd.bump_revision` in an inventory that `text` has rendered. None leaves it to the default."""
+    content = re.sub(r"  bump_revision: .*\n", "", path.read_text(encoding="utf-8"))
+    if value is not None:
+        content = content.replace("\netcd:\n", f"\netcd:\n  bump_revision: {str(value).lower()}\n")
+    path.write_text(content, encoding="utf-8")
 
 
 def name_units(record: Record) -> dict[Host, str]:

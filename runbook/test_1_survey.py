@@ -2,23 +2,15 @@
 
 from __future__ import annotations
 
-from requorum.api import (
-    ACTS,
-    ALWAYS,
+from requorum.api import ACTS, ALWAYS, Cluster, Host, Role, note_each, precondition, require, step
+from requorum.internal import (
     Authority,
-    Cluster,
-    Host,
-    Role,
     check_can_be_member,
     check_changeable,
     check_fit_for_role,
     check_launcher_scripts,
     check_peer_ports,
     consistent_index_notes,
-    note_each,
-    precondition,
-    require,
-    step,
     temporary_space_notes,
     uncorrected,
     unknown_version_notes,

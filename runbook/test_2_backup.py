@@ -4,34 +4,35 @@ from __future__ import annotations
 
 from requorum.api import (
     ACTS,
-    COPY_ADVICE,
     LOST,
     Cluster,
     Host,
     Role,
-    Roles,
     action,
+    note_each,
+    operations,
+    paths,
+    postcondition,
+    record_backup,
+    require,
+    step,
+)
+from requorum.internal import (
+    Roles,
     begin_bumped_copy,
     check_copy_complete,
     check_copy_intact,
     check_copy_owner,
     check_quorum_still_lost,
-    copy_data,
+    copy_data_without_quorum,
     discard_advice,
     is_plausible_revision,
     marker_history,
     newest_revision,
-    note_each,
-    operations,
-    paths,
-    postcondition,
     provide_tools,
     read_revision,
-    record_backup,
-    require,
     role,
     save_log,
-    step,
     verify_image_version,
 )
 
@@ -65,7 +66,7 @@ def test_write_marker(host: Host, cluster: Cluster) -> None:
 def test_back_up_configuration(host: Host, cluster: Cluster) -> None:
     """Each member has its own settings and certificates. Copy all of them, and fetch the copy to the control node."""
     backup = cluster.backup.configuration
-    with action("copy the configuration and have the copy fetched", otherwise=COPY_ADVICE) as executor:
+    with action("copy the configuration and have the copy fetched") as executor:
         executor.apply(operations.backup.back_up_configuration(host.facts, cluster.backup))
         save_log(executor, host.facts, cluster, "before")
     with postcondition("the copy is intact and belongs to this member"):
@@ -86,11 +87,9 @@ def test_back_up_data(host: Host, cluster: Cluster) -> None:
         note_each([host.client.snapshot_note()])
     backup = cluster.backup.data(host.facts)
     surveyed = cluster.surveyed_revision(host.etcd)  # A host without data has none.
-    with action(
-        "copy the data directory, if it has data, and have the copy fetched", otherwise=COPY_ADVICE
-    ) as executor:
+    with action("copy the data directory, if it has data, and have the copy fetched") as executor:
         begin_bumped_copy(host, cluster)  # Only if step 41.7 will need a large one.
-        copy_data(executor, host, cluster)
+        copy_data_without_quorum(executor, host, cluster)
     with postcondition("the copy contains the WAL and the database, if the member has them"):
         require(check_copy_complete(cluster, host.etcd))
     copied = 0

@@ -10,8 +10,6 @@ from requorum.api import (
     Role,
     Verdict,
     action,
-    check_quorum_still_lost,
-    fence_changes,
     operations,
     postcondition,
     precondition,
@@ -19,6 +17,7 @@ from requorum.api import (
     step,
     wait_until,
 )
+from requorum.internal import check_quorum_still_lost, fence_changes
 
 
 @step(30, "Fence the host", on=Role.OTHERS, when=ACTS, parallel=True, survivor_first=True)

@@ -1,14 +1,10 @@
 """Stage 4: start a single-member cluster on the survivor.
 
-Just before the forced start, step 42 verifies that no unreachable host has come back. If an earlier run has already
-waited for such a host, only a probe of a few seconds is left to do, but it must end just before the forced start.
-So that it does not prolong the outage, `begin_probe` starts one in the background before each slow piece of work.
-Step 42 uses the oldest that is still running.
+Stop etcd there, commit its WAL, and start it with --force-new-cluster. Then remove that flag, compare the data with the
+backup, and correct the peer URLs.
 """
 
 from __future__ import annotations
-
-from dataclasses import replace
 
 from requorum.api import (
     FROM_SURVIVOR,
@@ -16,10 +12,19 @@ from requorum.api import (
     Cluster,
     Host,
     Role,
-    V2Store,
     Verdict,
     action,
-    begin_probe,
+    note,
+    operations,
+    paths,
+    postcondition,
+    precondition,
+    require,
+    step,
+    wait_for,
+)
+from requorum.internal import (
+    V2Store,
     check_no_data_returned,
     check_none_returned,
     check_not_forced,
@@ -27,28 +32,11 @@ from requorum.api import (
     check_wal_unchanged,
     commit_wal_advice,
     compare_with_backup,
-    correct_peer_urls,
-    has_forced_copy,
-    is_flag_removed_later,
-    is_restarted_later,
+    forced_start,
     liveness_probe,
     not_compared_note,
-    note,
-    note_each,
     note_if_tested_without_image,
-    operations,
-    paths,
-    pending_address_updates,
-    postcondition,
-    precondition,
-    remove_force_flag,
-    require,
-    save_log,
-    seconds_to_load,
-    start_on_forced_copy,
-    step,
     verify_survivor_serves,
-    wait_for,
 )
 
 UNACKNOWLEDGED = "They may include writes that timed out for the client, or that the lost majority overwrote."
@@ -57,20 +45,16 @@ UNACKNOWLEDGED = "They may include writes that timed out for the client, or that
 @step(40, "Stop etcd on the survivor", on=Role.SURVIVOR, when=LOST)
 def test_stop_survivor(host: Host, cluster: Cluster) -> None:
     """Every fence is verified first. Otherwise emptied peers would bootstrap a new cluster under the old IDs."""
-    begin_probe(cluster)  # It runs during the new survey.
     with precondition("every other reachable host is fenced", after=30):
         assert cluster.unfenced() == []
     with precondition("quorum is still lost, and the survivor is still the best choice"):
-        diagnosis = cluster.diagnose_again()
+        diagnosis = forced_start.diagnose_again(cluster)
         require(check_verdict(diagnosis, Verdict.LOST, survivor=host.name))
     with precondition("no host has come back since the survey", otherwise="Rerun. The new run fences that host first."):
         assert diagnosis.others == cluster.diagnosis.others
-    begin_probe(cluster)  # It runs while etcd stops.
     with action(
         "stop etcd, so that it saves its commit index, and remove a pod's liveness probe",
-        otherwise=host.etcd.log_advice_with(
-            "Check the free disk space there:", "df -h", host.etcd.unexpected_start_advice
-        ),
+        otherwise=host.etcd.log_advice_with(host.etcd.unexpected_start_advice),
     ) as executor:
         executor.apply(operations.etcd.stop(host.facts))
         executor.apply(liveness_probe.remove_probe(host.facts))
@@ -86,7 +70,6 @@ def test_stop_survivor(host: Host, cluster: Cluster) -> None:
 @step(41, "Commit the survivor's WAL", on=Role.SURVIVOR, when=LOST)
 def test_commit_wal(host: Host, cluster: Cluster) -> None:
     """A forced start discards WAL entries above the saved commit index. That index lags behind acknowledged writes."""
-    begin_probe(cluster)  # It runs while the WAL is tested and committed.
     with precondition("etcd is stopped on the survivor", after=40, otherwise=host.etcd.unexpected_start_advice):
         assert host.etcd.processes == ()
     keep_tail = cluster.keeps_tail
@@ -97,7 +80,7 @@ def test_commit_wal(host: Host, cluster: Cluster) -> None:
     with precondition(
         "the survivor's resulting data can be predicted from its WAL", after=40, otherwise=commit_wal_advice()
     ):
-        expected = cluster.expected_state(data)
+        expected = forced_start.predict_keys(cluster, data)
     if expected and data.tail and data.tail.count:
         note(f"Keeping the uncommitted WAL entries: {data.tail.description}. {UNACKNOWLEDGED}")
     with action(
@@ -131,19 +114,12 @@ def test_force_new_cluster(host: Host, cluster: Cluster) -> None:
         require(check_none_returned(cluster))
     with precondition("no fenced host has regained its data"):
         require(check_no_data_returned(cluster))
-    if has_forced_copy(host, cluster):  # Only after step 41.7 or 41.8.
-        start_on_forced_copy(host, cluster)
+    if forced_start.has_forced_copy(host, cluster):  # Only after step 41.7 or 41.8.
+        forced_start.start_on_forced_copy(host, cluster)
     else:
         with action("start etcd with --force-new-cluster") as executor:
             executor.apply(operations.marker.write_force_marker(host.facts, cluster.marker))
-            note_each([host.facts.advisor.forced_start_note])
-            # A forced start may copy a file that was edited since the survey.
-            facts = host.etcd.read_facts("unit", "conf")
-            leads_joins = host.name in cluster.run.hosts(Role.RESTARTED_LAST)
-            executor.apply(
-                operations.etcd.force_new_cluster(facts, seconds_to_load(host.facts), leads_joins=leads_joins)
-            )
-            save_log(executor, facts, cluster, "forced-start")
+            forced_start.start_with_flag(executor, host, cluster)
         with postcondition(
             "etcd is running with --force-new-cluster",
             otherwise="Find the setting that overrides the flag, remove it, and rerun. To see the service's settings:\n"
@@ -177,18 +153,11 @@ def test_restart_without_force(host: Host, cluster: Cluster) -> None:
     step does that. A write then verifies the forced start, because the removal of the other members is not committed
     until etcd has elected itself.
     """
-    if is_flag_removed_later(host, cluster):  # Only if step 58.4 or 58.6 ends a manual force.
-        verify_survivor_serves(host, cluster)
-        return
-    with action("remove --force-new-cluster, and restart etcd unless a later step does") as executor:
-        executor.apply(remove_force_flag(host.facts))
-        current = host.etcd.read_facts("unit", "process")
-        keeps_running = is_restarted_later(cluster, current)
-        if not keeps_running:
-            executor.apply(operations.etcd.restart_if_forced(current, seconds_to_load(host.facts)))
-    with postcondition("--force-new-cluster is not configured, and not in use unless a later step restarts etcd"):
-        current = replace(current, processes=()) if keeps_running else host.etcd.read_facts("unit", "process")
-        require(check_not_forced(current))
+    if not forced_start.is_flag_removed_later(host, cluster):  # Step 58.4 or 58.6 may end a manual force instead.
+        with action("remove --force-new-cluster, and restart etcd unless a later step does") as executor:
+            left_running = forced_start.remove_flag(executor, host, cluster)
+        with postcondition("--force-new-cluster is not configured, and not in use unless a later step restarts etcd"):
+            require(check_not_forced(left_running or host.etcd.read_facts("unit", "process")))
     verify_survivor_serves(host, cluster)
 
 
@@ -218,10 +187,11 @@ def test_compare_with_backup(host: Host, cluster: Cluster, v2: V2Store) -> None:
 def test_peer_urls(host: Host, cluster: Cluster) -> None:
     """After a forced start the member list may give the peer URL as http://localhost:2380, or with an old address."""
     with action("update the peer URLs in the member list if they are not the advertised ones") as executor:
-        correct_peer_urls(executor, host, cluster)
+        executor.apply(operations.membership.correct_peer_urls(host.etcd.read_facts("api"), cluster.moved_members))
     with postcondition("the member list has the advertised peer URLs"):
         assert host.etcd.peer_urls() == set(host.facts.conf.peer_urls)
-        assert not pending_address_updates(host, cluster)
+        if cluster.moved_members:
+            assert not operations.membership.update_moved_members(host.etcd.read_facts("api"), cluster.moved_members)
 
 
 # Next, only in special cases:

@@ -4,33 +4,38 @@ from __future__ import annotations
 
 from requorum.api import (
     ACTS,
-    COPY_ADVICE,
     FROM_SURVIVOR,
     LOST,
-    Authority,
     Cluster,
-    EarlySnapshot,
     Host,
-    Join,
+    Problem,
     Role,
-    Roles,
     action,
-    check_copy_intact,
-    check_copy_owner,
-    check_reaches_peer,
+    note_each,
     operations,
     postcondition,
     precondition,
     record_backup,
     require,
-    role,
-    save_log,
-    seconds_to_load,
     step,
-    unhealthy_peers,
     wait_for,
     wait_for_members,
     wait_until_healthy,
+)
+from requorum.internal import (
+    Authority,
+    EarlySnapshot,
+    Join,
+    Roles,
+    check_copy_intact,
+    check_copy_owner,
+    check_reaches_peer,
+    inspect_survivor,
+    is_survivor_unchecked,
+    role,
+    save_log,
+    seconds_to_load,
+    unhealthy_peers,
 )
 
 JOIN_ADVICE = (
@@ -40,9 +45,36 @@ JOIN_ADVICE = (
 
 
 @role
+def unchecked_survivor(roles: Roles) -> set[str]:
+    """Select the survivor if it is the only member, unless the survey has inspected its data."""
+    return set(roles.hosts(Role.SURVIVOR)) if is_survivor_unchecked(roles) else set()
+
+
+@role
 def late_joiners(roles: Roles) -> set[str]:
     """Select the joiners without data that were only fenced before the forced start."""
     return set(roles.hosts(Role.JOINERS)) & set(roles.hosts(Role.PREPARED_LATE))
+
+
+@step(49.1, "Inspect the survivor's data", on=unchecked_survivor, when=FROM_SURVIVOR, needs_login=False)
+def test_inspect_survivor(host: Host, cluster: Cluster) -> None:
+    """etcd does not notice a damaged value, and new members would copy it. This is the check of `requorum inspect`.
+
+    It takes long with large data, so the cluster accepts writes first.
+    """
+    problems: list[Problem] = []
+    with precondition("the backed-up database and its WAL can be fetched"):
+        problems, remark = inspect_survivor(cluster)
+        note_each([remark])
+    # The run is about to end before step 58.5, and a rescue refuses a process that is still forced.
+    if problems and host.name in cluster.run.hosts(Role.RESTARTED_LAST):
+        with action("restart etcd without --force-new-cluster", otherwise=host.etcd.log_advice) as executor:
+            current = host.etcd.read_facts("process")
+            executor.apply(operations.etcd.restart_if_forced(current, seconds_to_load(host.facts)))
+        with postcondition("the member serves a linearizable read", otherwise=host.etcd.log_advice):
+            wait_until_healthy(host.etcd)
+    with postcondition("the database is intact, and has the values that the WAL has"):
+        require(problems)
 
 
 @step(49.2, "Back up the joining host's configuration", on=late_joiners, when=LOST, parallel=True)
@@ -51,7 +83,7 @@ def test_back_up_joiner(host: Host, cluster: Cluster) -> None:
     backup = cluster.backup.configuration
     with precondition("the host and the survivor can reach each other's peer port"):
         require(check_reaches_peer(host.etcd, cluster.survivor) + check_reaches_peer(cluster.survivor, host.etcd))
-    with action("copy the configuration and have the copy fetched", otherwise=COPY_ADVICE) as executor:
+    with action("copy the configuration and have the copy fetched") as executor:
         executor.apply(operations.backup.back_up_configuration(host.facts, cluster.backup))
         save_log(executor, host.facts, cluster, "before")
     with postcondition("the copy is intact and belongs to this member"):

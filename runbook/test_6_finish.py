@@ -8,26 +8,29 @@ from requorum.api import (
     Cluster,
     Host,
     Role,
-    V2Store,
     action,
-    boot_state_note,
-    check_fetched,
     check_starts_at_boot,
-    finish_any_restore,
-    finish_fetches,
-    inventory_cleanup_notes,
     note_each,
     operations,
     paths,
     postcondition,
+    require,
+    step,
+    wait_for,
+)
+from requorum.internal import (
+    V2Store,
+    boot_state_note,
+    check_fetched,
+    describe_volatile,
+    finish_any_restore,
+    finish_fetches,
+    inventory_cleanup_notes,
     record_snapshot,
     remove_partial_copies,
-    require,
     save_snapshot,
-    step,
     upgrade_notes,
     verify_member_serves,
-    wait_for,
 )
 
 
@@ -61,6 +64,7 @@ def test_verify_member(host: Host, cluster: Cluster) -> None:
         assert not facts.unit.fenced, "The host is still fenced."
         require(check_starts_at_boot(facts))
         note_each([boot_state_note(facts)])
+    note_each(describe_volatile(host.name, host.facts.machine.provisions.volatile), topic="manual-task")
     verify_member_serves(host, cluster)
 
 
@@ -116,11 +120,10 @@ def test_finish_fetches(cluster: Cluster) -> None:
     with action(
         "wait for the fetches that are under way, and fetch the rest",
         otherwise="The cluster is recovered, but a backup is only on its host.\n"
-        "Check the connection, and the free space on the control node:\ndf -h\n"
         "If the copy on the host is damaged, rename it. To do without the fetch, set `backup.fetch: false`. Then rerun.",
     ) as executor:
         finish_fetches(executor, cluster.run)
-    with postcondition("every backup that is to be fetched has a verified archive in the run's directory"):
+    with postcondition("every backup that is to be fetched has a verified archive on the control node"):
         require(check_fetched(cluster.run))
 
 

@@ -8,25 +8,27 @@ from __future__ import annotations
 
 from requorum.api import (
     ABORT,
-    ClientBaselines,
     Cluster,
     Host,
     Role,
-    Roles,
     action,
-    check_unmarked_survivor,
-    liveness_probe,
     note_each,
     operations,
     paths,
     postcondition,
     precondition,
-    remove_partial_copies,
     require,
-    role,
     step,
     wait_for,
     wait_until_healthy,
+)
+from requorum.internal import (
+    ClientBaselines,
+    Roles,
+    check_unmarked_survivor,
+    liveness_probe,
+    remove_partial_copies,
+    role,
 )
 
 

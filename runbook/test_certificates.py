@@ -4,16 +4,11 @@ from __future__ import annotations
 
 from requorum.api import (
     ACTS,
-    COPY_ADVICE,
-    Authority,
-    CertificateRepair,
     Cluster,
     Executor,
     Host,
     Role,
-    Roles,
     action,
-    check_copy_intact,
     note_each,
     operations,
     paths,
@@ -21,10 +16,10 @@ from requorum.api import (
     precondition,
     record_backup,
     require,
-    role,
     step,
     wait_for,
 )
+from requorum.internal import Authority, CertificateRepair, Roles, check_copy_intact, role
 
 
 @role
@@ -43,7 +38,7 @@ def certified_early(roles: Roles) -> set[str]:
 def test_back_up_ca(host: Host, cluster: Cluster) -> None:
     """The CA may be on a member that is otherwise left alone. Issuing certificates changes the CA's database."""
     backup = cluster.backup.configuration
-    with action("copy the configuration and have the copy fetched", otherwise=COPY_ADVICE) as executor:
+    with action("copy the configuration and have the copy fetched") as executor:
         executor.apply(operations.backup.back_up_configuration(host.facts, cluster.backup))
     with postcondition("the copy is intact"):
         require(check_copy_intact(host, backup))

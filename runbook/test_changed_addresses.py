@@ -9,17 +9,15 @@ from requorum.api import (
     Executor,
     Host,
     Role,
-    Roles,
     action,
-    check_reaches_peer,
     operations,
     postcondition,
     precondition,
     require,
-    role,
     step,
     wait_until_healthy,
 )
+from requorum.internal import Roles, check_reaches_peer, role
 
 
 @role

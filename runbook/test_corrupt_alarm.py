@@ -10,17 +10,15 @@ from requorum.api import (
     Cluster,
     Host,
     Role,
-    Roles,
     action,
-    has_alarm,
     operations,
     postcondition,
     precondition,
-    role,
     step,
     wait_for,
     wait_until_healthy,
 )
+from requorum.internal import Roles, has_alarm, role
 
 
 @role

@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
-import requorum.api as api
-from requorum.api import ACTS, Cluster, Role, Roles, find_discarding_hosts, postcondition, role, step
+import requorum.internal as internal
+from requorum.api import ACTS, Cluster, Role, postcondition, step
+from requorum.internal import Roles, find_discarding_hosts, role
 
 
 @role
@@ -17,4 +18,4 @@ def discard_once(roles: Roles) -> tuple[str, ...]:
 def test_list_discarded_keys(cluster: Cluster) -> None:
     """The cluster is already recovered. If the old data cannot be read, the report says why, and the run goes on."""
     with postcondition("the keys that only the old data has are listed, as far as it can be read"):
-        api.list_discarded_keys(cluster.run)
+        internal.list_discarded_keys(cluster.run)

@@ -2,25 +2,22 @@
 
 from __future__ import annotations
 
-import requorum.api as api
+import requorum.internal as internal
 from requorum.api import (
     ABORT,
     FROM_SURVIVOR,
     Cluster,
     Executor,
     Host,
-    Roles,
     action,
-    force_copy_again,
     operations,
     paths,
     postcondition,
-    role,
-    roll_back_join,
     skip,
     step,
     wait_until,
 )
+from requorum.internal import Roles, force_copy_again, role, roll_back_join
 
 
 @role
@@ -43,7 +40,7 @@ def test_learn_settings(host: Host, cluster: Cluster) -> None:
     As in every start of a launcher, the other members' client ports cannot be reached meanwhile.
     If the host cannot join, this step is skipped, and the recovery goes on without it.
     """
-    trial = api.TrialStart(cluster.run, host.name)
+    trial = internal.TrialStart(cluster.run, host.name)
 
     def roll_back(executor: Executor) -> str:
         trial.add_to_run()

@@ -4,23 +4,19 @@ from __future__ import annotations
 
 from requorum.api import (
     QUORUM,
-    Authority,
     Cluster,
     Host,
-    Roles,
     action,
-    expiring_members,
-    needs_restart,
     note_each,
     operations,
     postcondition,
     precondition,
     require,
-    role,
     step,
     wait_for,
     wait_until_healthy,
 )
+from requorum.internal import Authority, Roles, expiring_members, needs_restart, role
 
 
 @role

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from requorum.api import LOST, Cluster, Host, Role, Roles, action, operations, postcondition, precondition, role, step
+from requorum.api import LOST, Cluster, Host, Role, action, operations, postcondition, precondition, step
+from requorum.internal import Roles, role
 
 
 @role

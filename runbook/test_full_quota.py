@@ -8,19 +8,15 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 
-import requorum.api as api
+import requorum.internal as internal
 from requorum.api import (
     ANSWERS,
     FROM_SURVIVOR,
     Cluster,
-    Defragmentation,
     Executor,
-    FreeSpace,
     Host,
     HostFacts,
-    RaiseQuota,
     Role,
-    Roles,
     Verdict,
     action,
     note,
@@ -29,13 +25,19 @@ from requorum.api import (
     postcondition,
     precondition,
     require,
-    role,
     step,
-    take_turns,
-    uncorrected,
     wait_for,
     wait_for_members,
     wait_until_healthy,
+)
+from requorum.internal import (
+    Defragmentation,
+    FreeSpace,
+    RaiseQuota,
+    Roles,
+    role,
+    take_turns,
+    uncorrected,
     wait_until_writable,
 )
 
@@ -62,9 +64,6 @@ def compacting_survivor(roles: Roles) -> set[str]:
 def freeing_space_once(roles: Roles) -> tuple[str, ...]:
     """Select the control node, unless the database has room and only the alarm is left."""
     return roles.hosts(Role.CONTROL_NODE) if FreeSpace.select(roles) and not FreeSpace.only_disarms(roles) else ()
-
-
-full_once_once = freeing_space_once  # The name that releases have.
 
 
 @role
@@ -135,13 +134,14 @@ def test_compact(host: Host) -> None:
 @step(47.25, "Defragment the members, the leader last", on=freeing_space_once, when=FROM_SURVIVOR)
 def test_defragment(cluster: Cluster) -> None:
     """A member answers no request while it is defragmented, so each one must serve again before the next begins."""
-    defragment_in_turns(cluster, FreeSpace(cluster.run).members)
+    repair = FreeSpace(cluster.run)
+    defragment_in_turns(cluster, repair.members, is_outage=not repair.is_early)
 
 
 @step(47.26, "Defragment the healthy members, the leader last", on=defragmenting_once, when=ANSWERS)
 def test_defragment_healthy(cluster: Cluster) -> None:
     """This changes no key, so it needs neither a marker nor a backup. A member that would gain little is left out."""
-    defragment_in_turns(cluster, cluster.diagnosis.members)
+    defragment_in_turns(cluster, cluster.diagnosis.members, is_outage=False)
 
 
 @step(47.3, "Set the new member's quota", on=quota_new_members, when=FROM_SURVIVOR, parallel=True)
@@ -197,9 +197,10 @@ def test_list_quota_task(cluster: Cluster) -> None:
 # The details of the steps above
 
 
-def defragment_in_turns(cluster: Cluster, members: Sequence[str]) -> None:
+def defragment_in_turns(cluster: Cluster, members: Sequence[str], *, is_outage: bool) -> None:
     """Defragment the members that the diagnosis has chosen for their gain. Under the alarm, those are all of them."""
     plan = cluster.diagnosis.plan(Defragmentation)
+    consent = cluster.run.inventory.consent
 
     def verify(name: str) -> None:
         wait_for_members(cluster, lambda: unhealthy(cluster, members))
@@ -208,10 +209,12 @@ def defragment_in_turns(cluster: Cluster, members: Sequence[str]) -> None:
     with precondition("every member is healthy", after=47.1, otherwise=PEER_ADVICE):
         wait_for_members(cluster, lambda: unhealthy(cluster, members))
     with action("defragment one member at a time, and verify it", otherwise=PEER_ADVICE) as executor:
-        for name in take_turns(plan.names or members, lambda name: is_leader(cluster.member(name).read_facts("api"))):
-            executor.apply(operations.space.defragment(cluster.member(name).surveyed))
+        for turn in take_turns(
+            plan.names or members, lambda: cluster.read_statuses(members), consent, is_outage=is_outage
+        ):
+            executor.apply(operations.space.defragment(cluster.member(turn.name).surveyed, turn))
             if cluster.run.changes:
-                verify(name)
+                verify(turn.name)
     with postcondition("every member reports the size of its database"):
         largest = max(cluster.member(name).status.db_bytes for name in members)
         note(f"The database now has {largest / 1e6:.2f} MB.")
@@ -222,7 +225,7 @@ def restart_with_quota(
 ) -> None:
     """Stop etcd, edit its quota and start it, unless it has the quota. An edit of a running pod would restart it too."""
     repair, peers = RaiseQuota(cluster.run), [name for name in members if name != host.name]
-    control_plane, paused = api.ControlPlane(cluster.run), list[str]()
+    control_plane, paused = internal.ControlPlane(cluster.run), list[str]()
     is_postponed = False
 
     def start_again(executor: Executor) -> str:
@@ -272,8 +275,3 @@ def read_quota_facts(host: Host) -> HostFacts:
 def unhealthy(cluster: Cluster, names: Iterable[str]) -> list[str]:
     """Return those of these members that serve no linearizable read."""
     return [name for name in names if not cluster.member(name).is_healthy()]
-
-
-def is_leader(facts: HostFacts) -> bool:
-    """Return whether a member reports itself as the leader."""
-    return facts.api.status is not None and facts.api.status.leader == facts.api.status.member_id

@@ -2,20 +2,8 @@
 
 from __future__ import annotations
 
-from requorum.api import (
-    ACTS,
-    Cluster,
-    Host,
-    Role,
-    Roles,
-    action,
-    postcondition,
-    precondition,
-    role,
-    step,
-    try_fence,
-    wait_until,
-)
+from requorum.api import ACTS, Cluster, Host, Role, action, postcondition, precondition, step, wait_until
+from requorum.internal import Roles, role, try_fence
 
 MEMBERS_CHANGED = (
     "The launcher may have reached the cluster through a proxy or a load balancer. An abort cannot undo that.\n"

@@ -12,25 +12,19 @@ from requorum.api import (
     QUORUM,
     Cluster,
     Executor,
-    HistoryRepair,
     Host,
-    ManualForceRepair,
-    Moment,
     Role,
-    Roles,
     action,
     note,
     operations,
     postcondition,
     precondition,
     require,
-    role,
-    seconds_to_load,
     step,
-    unhealthy_peers,
     wait_for_members,
     wait_until_healthy,
 )
+from requorum.internal import HistoryRepair, ManualForceRepair, Moment, Roles, role, seconds_to_load, unhealthy_peers
 
 PEER_ADVICE = "Read etcd's log on those hosts, correct the fault, and rerun. Do not restart this member."
 

@@ -6,23 +6,21 @@ A paused cluster without a primary holds no election, so it keeps the keys that 
 
 from __future__ import annotations
 
-import requorum.api as api
+import requorum.internal as internal
 from requorum.api import (
     LOST,
     RESTORE,
     Cluster,
     Host,
-    PatroniKeys,
     Role,
-    Roles,
     action,
     operations,
     postcondition,
     precondition,
     require,
-    role,
     step,
 )
+from requorum.internal import PatroniKeys, Roles, role
 
 
 @role
@@ -56,7 +54,7 @@ def test_remove_patroni_keys(host: Host, cluster: Cluster) -> None:
 @step(53.5, "Remove Patroni's restored keys", on=patroni_restore_once, when=RESTORE)
 def test_remove_restored_patroni_keys(cluster: Cluster) -> None:
     """Every member gets the same entry. The snapshot itself is not changed."""
-    restoration, patroni = api.Restoration(cluster), PatroniKeys(cluster)
+    restoration, patroni = internal.Restoration(cluster), PatroniKeys(cluster)
     with action("append the deletion to every WAL, after testing the result on a copy in a sandbox etcd") as executor:
         executor.apply(patroni.removal(cluster.survivor))
         executor.apply_concurrently(

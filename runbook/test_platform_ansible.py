@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from pathlib import PurePosixPath
 
-import requorum.api as api
+import requorum.internal as internal
 from requorum.api import (
     ABORT,
     ACTS,
@@ -22,7 +22,7 @@ from requorum.api import (
 
 
 @step(16, "Check the Ansible inventory", on=Role.ANSIBLE, when=ACTS, read_only=True)
-def test_ansible_inventory(ansible: api.AnsibleGroup) -> None:
+def test_ansible_inventory(ansible: internal.AnsibleGroup) -> None:
     """The group [etcd] must be editable without guessing which entry is which host."""
     with precondition("every host that must leave [etcd] can be identified there"):
         require(ansible.problems())
@@ -32,11 +32,11 @@ def test_ansible_inventory(ansible: api.AnsibleGroup) -> None:
 
 
 @step(26, "Back up the Ansible inventory", on=Role.ANSIBLE, when=ACTS)
-def test_back_up_ansible_inventory(host: Host, ansible: api.AnsibleGroup) -> None:
-    """Copy the file, with its owner and mode, to the run's directory on the control node."""
+def test_back_up_ansible_inventory(host: Host, ansible: internal.AnsibleGroup) -> None:
+    """Copy the file, with its owner and mode, to the run's other copies on the control node."""
     with action(
         "copy the Ansible inventory",
-        otherwise="Check the file and the free space on the control node, correct the fault, and rerun.",
+        otherwise="Correct what was found on the control node, and rerun.",
     ) as executor:
         executor.apply(ansible.back_up())
     with postcondition("the copy is identical to the file"):
@@ -46,7 +46,7 @@ def test_back_up_ansible_inventory(host: Host, ansible: api.AnsibleGroup) -> Non
 
 
 @step(34, "Remove hosts from the Ansible group", on=Role.ANSIBLE, when=ACTS)
-def test_leave_group(ansible: api.AnsibleGroup) -> None:
+def test_leave_group(ansible: internal.AnsibleGroup) -> None:
     """Remove the hosts that are no longer members from [etcd]. Nothing else in the file changes."""
     with precondition("the file has not changed since the survey"):
         require(ansible.check_unchanged())
@@ -57,7 +57,7 @@ def test_leave_group(ansible: api.AnsibleGroup) -> None:
 
 
 @step(64, "Return hosts to the Ansible group", on=Role.ANSIBLE, when=ACTS)
-def test_rejoin_group(ansible: api.AnsibleGroup, cluster: Cluster) -> None:
+def test_rejoin_group(ansible: internal.AnsibleGroup, cluster: Cluster) -> None:
     """Restore the hosts that are members again. Once all are back, the file is identical to the original."""
     with action("edit the group [etcd]") as executor:
         executor.apply(ansible.restore_hosts(cluster))
@@ -68,7 +68,7 @@ def test_rejoin_group(ansible: api.AnsibleGroup, cluster: Cluster) -> None:
 
 
 @step(100, "Restore the Ansible inventory", on=Role.ANSIBLE, when=ABORT)
-def test_restore_group(ansible: api.AnsibleGroup) -> None:
+def test_restore_group(ansible: internal.AnsibleGroup) -> None:
     """Undo step 34 before the markers are removed, so that an abort that is interrupted here can be resumed."""
     with action("restore the original group [etcd]") as executor:
         executor.apply(ansible.roll_back())

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-import requorum.api as api
+import requorum.internal as internal
 from requorum.api import (
     ACTS,
     Cluster,
@@ -21,7 +21,7 @@ from requorum.api import (
 
 
 @step(17, "Check Flannel's configuration", on=Role.FLANNEL, when=ACTS, parallel=True, read_only=True)
-def test_flannel(host: Host, flannel: api.FlannelHosts) -> None:
+def test_flannel(host: Host, flannel: internal.FlannelHosts) -> None:
     """Flannel has its own list of etcd endpoints, and keeps its data in the v2 store."""
     with precondition("flanneld's endpoints are hosts of the inventory, and docker is not waiting for flanneld"):
         require(flannel.problems(host.client))
@@ -29,7 +29,7 @@ def test_flannel(host: Host, flannel: api.FlannelHosts) -> None:
 
 
 @step(35, "Point Flannel at remaining members", on=Role.FLANNEL, when=ACTS, parallel=True)
-def test_flannel_remaining_members(host: Host, cluster: Cluster, flannel: api.FlannelHosts) -> None:
+def test_flannel_remaining_members(host: Host, cluster: Cluster, flannel: internal.FlannelHosts) -> None:
     """The restart follows in step 71, once every available host is a member again."""
     restart = cluster.is_replaced or host.client.was_unreachable
     with action(
@@ -43,7 +43,7 @@ def test_flannel_remaining_members(host: Host, cluster: Cluster, flannel: api.Fl
 
 
 @step(70, "Point Flannel at all members", on=Role.FLANNEL, when=ACTS, parallel=True)
-def test_flannel_all_members(host: Host, flannel: api.FlannelHosts) -> None:
+def test_flannel_all_members(host: Host, flannel: internal.FlannelHosts) -> None:
     """List every member again, in the order that this host originally had."""
     with action("edit /etc/sysconfig/flanneld, and record the leases and the pending restart") as executor:
         executor.apply(flannel.set_all_endpoints(host.client))
@@ -52,7 +52,7 @@ def test_flannel_all_members(host: Host, flannel: api.FlannelHosts) -> None:
 
 
 @step(71, "Restart flanneld", on=Role.FLANNEL, when=ACTS)
-def test_restart_flannel(host: Host, flannel: api.FlannelHosts) -> None:
+def test_restart_flannel(host: Host, flannel: internal.FlannelHosts) -> None:
     """Restart a running flanneld once, one host at a time. A new subnet also restarts docker and a containerized etcd."""
     otherwise = (
         "Only Flannel is left to do. Inspect it on that host, correct the fault, and rerun:\n"
@@ -72,7 +72,7 @@ def test_restart_flannel(host: Host, flannel: api.FlannelHosts) -> None:
 
 
 @step(72, "Remove Flannel's saved state", on=Role.FLANNEL, when=ACTS, parallel=True)
-def test_remove_saved_flannel_state(host: Host, cluster: Cluster, flannel: api.FlannelHosts) -> None:
+def test_remove_saved_flannel_state(host: Host, cluster: Cluster, flannel: internal.FlannelHosts) -> None:
     """The saved configuration is kept while a host is missing, because it has this host's order of members."""
     with action("remove the recorded leases, and the saved configuration if every host is a member") as executor:
         executor.apply(flannel.remove_saved_leases(host.client))

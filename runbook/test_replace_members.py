@@ -7,23 +7,19 @@ that may still be running.
 from __future__ import annotations
 
 from requorum.api import (
-    COPY_ADVICE,
     QUORUM,
     Cluster,
     Host,
-    Roles,
     action,
-    check_copy_complete,
-    copy_data,
     operations,
     postcondition,
     precondition,
     record_backup,
     require,
-    role,
     step,
     wait_for,
 )
+from requorum.internal import Roles, check_copy_complete, copy_data, role
 
 
 @role
@@ -73,7 +69,7 @@ def test_remove_while_voting(host: Host, cluster: Cluster) -> None:
 @step(30.2, "Back up the replaced member's data", on=replaced, when=QUORUM, parallel=True, stage="3 remove members")
 def test_back_up_replaced_data(host: Host, cluster: Cluster) -> None:
     """The files keep changing while etcd runs or restarts, so they are copied after the fence. They may be damaged."""
-    with action("copy the data directory and have the copy fetched", otherwise=COPY_ADVICE) as executor:
+    with action("copy the data directory and have the copy fetched") as executor:
         copy_data(executor, host, cluster)
     with postcondition("the copy contains the WAL, if the member has one"):
         require(check_copy_complete(cluster, host.etcd))

@@ -6,9 +6,8 @@ A restored member is not ready until a quorum runs. So these steps act on all ho
 
 from __future__ import annotations
 
-import requorum.api as api
+import requorum.internal as internal
 from requorum.api import (
-    NOSPACE,
     RESTORE,
     Change,
     Cluster,
@@ -24,12 +23,12 @@ from requorum.api import (
     require,
     step,
     wait_for,
-    wait_until_writable,
 )
+from requorum.internal import NOSPACE, wait_until_writable
 
 ALARM_TASKS = {
     NOSPACE: "The snapshot contained the NOSPACE alarm, which is now disarmed. The old cluster had reached its quota, so "
-    "compact and defragment the database, or raise `quota-backend-bytes`.",
+    "run `requorum check`, which shows how to make room if the database is still nearly full.",
     "CORRUPT": "The snapshot contained the CORRUPT alarm, which is now disarmed. The members of the old cluster had "
     "different data, and the snapshot has that of one of them. Check your data.",
 }
@@ -42,7 +41,7 @@ def test_try_snapshot(cluster: Cluster) -> None:
     The sandbox has no network. If anything fails, the copies are removed again.
     """
     with precondition("every host has the snapshot, and etcd starts on it"):
-        problems, notes = api.distribute_snapshot(cluster.run)
+        problems, notes = internal.distribute_snapshot(cluster.run)
         require(problems)
     note_each(notes)
 
@@ -50,10 +49,10 @@ def test_try_snapshot(cluster: Cluster) -> None:
 @step(52, "Restore the snapshot on every host", on=Role.CONTROL_NODE, when=RESTORE, stage="5 restore")
 def test_stage_snapshot(cluster: Cluster) -> None:
     """The new data is written next to the old data, with a new token. So the cluster and its members get new IDs."""
-    restoration = api.Restoration(cluster)
+    restoration = internal.Restoration(cluster)
     with action(
         "run `snapshot restore` into a staging directory on every host",
-        otherwise="The old data is untouched. Check the free space in the data directory (df -h). Then rerun, or abort.",
+        otherwise="The old data is untouched. Correct what was found and rerun, or abort.",
     ) as executor:
         arguments = (cluster.recovery, restoration.settings, restoration.snapshot, cluster.backup.directory)
 
@@ -71,7 +70,7 @@ def test_stage_snapshot(cluster: Cluster) -> None:
 @step(53, "Replace the data on every host", on=Role.CONTROL_NODE, when=RESTORE)
 def test_install_restored_data(cluster: Cluster) -> None:
     """The old data is moved aside, never deleted. The fences stay, so a reboot starts nothing."""
-    restoration = api.Restoration(cluster)
+    restoration = internal.Restoration(cluster)
     with precondition("every reachable host is fenced, unless the restored cluster has been started", after=30):
         assert cluster.unfenced() == []
     with action("move the old data aside, move the restored data in, and edit initial-cluster") as executor:
@@ -92,7 +91,7 @@ def test_install_restored_data(cluster: Cluster) -> None:
 @step(54, "Start the restored cluster", on=Role.CONTROL_NODE, when=RESTORE, destructive=True)
 def test_start_restored_cluster(cluster: Cluster) -> None:
     """Clients can write as soon as a quorum runs, so this is the point of no return."""
-    restoration = api.Restoration(cluster)
+    restoration = internal.Restoration(cluster)
     settings, size = restoration.settings, restoration.snapshot.size
     otherwise = cluster.survivor.log_advice_with(
         "A member waits for a quorum, so the cause may be on another host. Check the log on each.",
@@ -110,7 +109,7 @@ def test_start_restored_cluster(cluster: Cluster) -> None:
 def test_disarm_stored_alarms(cluster: Cluster) -> None:
     """A snapshot contains the alarms of the old cluster. With one of them, the new cluster would refuse writes."""
     with action("disarm any alarm") as executor:
-        if alarms := api.Restoration(cluster).alarms():
+        if alarms := internal.Restoration(cluster).alarms():
             for kind in alarms:
                 note(Lasting(ALARM_TASKS.get(kind, f"The alarm {kind} was disarmed.")), "manual-task")
             executor.apply(operations.restore.disarm_alarms(cluster.survivor.surveyed))
@@ -123,6 +122,6 @@ def test_disarm_stored_alarms(cluster: Cluster) -> None:
 def test_compare_with_snapshot(cluster: Cluster) -> None:
     """At the snapshot's revision, every member must have the snapshot's keys and values."""
     with postcondition("no key differs from the snapshot"):
-        problems, notes = api.compare_with_snapshot(cluster, cluster.diagnosis.members)
+        problems, notes = internal.compare_with_snapshot(cluster, cluster.diagnosis.members)
         require(problems)
         note_each(notes)

@@ -5,24 +5,19 @@ from __future__ import annotations
 from requorum.api import (
     FROM_SURVIVOR,
     LOST,
-    BumpCheck,
     Cluster,
     Executor,
     Host,
     Role,
-    Roles,
     action,
-    check_not_forced,
-    not_compared_note,
     note,
     operations,
     postcondition,
     precondition,
     require,
-    role,
     step,
-    wait_until_writable,
 )
+from requorum.internal import BumpCheck, Roles, check_not_forced, not_compared_note, role, wait_until_writable
 
 
 @role

@@ -7,26 +7,27 @@ back up the present data first.
 from __future__ import annotations
 
 from requorum.api import (
-    COPY_ADVICE,
     RESTORE,
     Cluster,
     Host,
-    Roles,
     action,
-    check_backup_space,
-    check_copy_complete,
-    copy_data,
     operations,
     postcondition,
     precondition,
-    read_revision,
     record_backup,
-    record_snapshot,
     require,
+    step,
+)
+from requorum.internal import (
+    Roles,
+    check_backup_space,
+    check_copy_complete,
+    copy_data,
+    read_revision,
+    record_snapshot,
     role,
     save_snapshot,
     stage_of,
-    step,
 )
 
 
@@ -81,7 +82,7 @@ def test_save_present_data(host: Host, cluster: Cluster) -> None:
 @step(30.3, "Back up the members' files", on=failed_holders, when=RESTORE, parallel=True, stage="3 remove members")
 def test_back_up_present_files(host: Host, cluster: Cluster) -> None:
     """The files may be damaged, and keep changing while etcd restarts. So they are copied as they are, after the fence."""
-    with action("copy the data directory and have the copy fetched", otherwise=COPY_ADVICE) as executor:
+    with action("copy the data directory and have the copy fetched") as executor:
         copy_data(executor, host, cluster)
     with postcondition("the copy contains the WAL and the database, if the member has them"):
         require(check_copy_complete(cluster, host.etcd))

@@ -9,22 +9,24 @@ from requorum.api import (
     Host,
     Problem,
     Role,
-    Roles,
     Verdict,
     action,
-    check_unreachable_stopped,
-    compare_stale_member,
     note,
     operations,
     postcondition,
     precondition,
     require,
-    returned_stale_members,
-    role,
     step,
-    stop_manually_advice,
     wait_for,
     wait_until,
+)
+from requorum.internal import (
+    Roles,
+    check_unreachable_stopped,
+    compare_stale_member,
+    returned_stale_members,
+    role,
+    stop_manually_advice,
 )
 
 

@@ -13,22 +13,19 @@ from requorum.api import (
     Host,
     Role,
     action,
-    initial_cluster_tasks,
-    liveness_probe,
     note,
     note_each,
     operations,
     paths,
     postcondition,
     precondition,
-    probe_needs_all_members,
     step,
-    unhealthy_peers,
     wait_for,
     wait_for_members,
     wait_until,
     wait_until_healthy,
 )
+from requorum.internal import initial_cluster_tasks, liveness_probe, probe_needs_all_members, unhealthy_peers
 
 
 @step(23, "Remove the survivor's liveness probe", on=Role.PROBED_SURVIVOR, when=LOST)

@@ -3,30 +3,31 @@
 from __future__ import annotations
 
 from requorum.api import (
-    COPY_ADVICE,
     FROM_SURVIVOR,
     QUORUM,
     Cluster,
     Host,
     Role,
+    action,
+    operations,
+    postcondition,
+    precondition,
+    record_backup,
+    require,
+    step,
+    wait_for,
+    wait_until_healthy,
+)
+from requorum.internal import (
     Roles,
     Starter,
-    action,
     check_copy_complete,
     check_not_forced,
     check_ownership,
     check_reaches_peer,
     copy_data,
     is_stopped,
-    operations,
-    postcondition,
-    precondition,
-    record_backup,
-    require,
     role,
-    step,
-    wait_for,
-    wait_until_healthy,
     with_wrong_owner,
 )
 
@@ -81,7 +82,7 @@ def test_can_reach_peers(host: Host, cluster: Cluster) -> None:
 @step(24.5, "Back up the data before the start", on=copied_members, when=QUORUM, parallel=True, needs_login=False)
 def test_back_up_before_start(host: Host, cluster: Cluster) -> None:
     """The copy keeps the owners and modes, and any WAL entries that a new leader overwrites."""
-    with action("copy the data directory and have the copy fetched", otherwise=COPY_ADVICE) as executor:
+    with action("copy the data directory and have the copy fetched") as executor:
         copy_data(executor, host, cluster)
     with postcondition("the copy contains the WAL and the database"):
         require(check_copy_complete(cluster, host.etcd))

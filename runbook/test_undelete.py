@@ -2,30 +2,15 @@
 
 from __future__ import annotations
 
-import requorum.api as api
-from requorum.api import (
-    UNDELETE,
-    Cluster,
-    Host,
-    Role,
-    action,
-    check_fetched,
-    finish_fetches,
-    note_each,
-    postcondition,
-    precondition,
-    read_revision,
-    record_snapshot,
-    require,
-    save_snapshot,
-    step,
-)
+import requorum.internal as internal
+from requorum.api import UNDELETE, Cluster, Host, Role, action, note_each, postcondition, precondition, require, step
+from requorum.internal import check_fetched, finish_fetches, read_revision, record_snapshot, save_snapshot
 
 
 @step(25.7, "Save a snapshot before the undelete", on=Role.SURVIVOR, when=UNDELETE, stage="2 backup")
 def test_back_up_before_undelete(host: Host, cluster: Cluster) -> None:
     """The snapshot also keeps etcd's history for a resumed run."""
-    undelete, snapshot = api.Undelete(cluster.run), cluster.backup.snapshot("before", host.facts) / "snapshot.db"
+    undelete, snapshot = internal.Undelete(cluster.run), cluster.backup.snapshot("before", host.facts) / "snapshot.db"
     with precondition("a snapshot can be saved"):
         require(undelete.check_backup(host.facts))
     with action("save a snapshot and have it fetched") as executor:
@@ -41,7 +26,7 @@ def test_undelete_keys(host: Host, cluster: Cluster) -> None:
 
     Kubernetes' controller manager is stopped meanwhile, if its garbage collector could delete the keys again.
     """
-    undelete = api.Undelete(cluster.run)
+    undelete = internal.Undelete(cluster.run)
     with action("create the keys that are still missing") as executor:
         try:
             executor.apply(undelete.create_keys(host.name))
@@ -62,7 +47,7 @@ def test_finish_undelete(host: Host, cluster: Cluster) -> None:
     with action(
         "finish fetching the snapshot", otherwise="The keys are back. The snapshot is on the host."
     ) as executor:
-        executor.apply(api.Undelete(cluster.run).forget_backup(host.name))
+        executor.apply(internal.Undelete(cluster.run).forget_backup(host.name))
         finish_fetches(executor, cluster.run)
-    with postcondition("the snapshot has a verified archive in the run's directory"):
+    with postcondition("the snapshot has a verified archive on the control node"):
         require(check_fetched(cluster.run))

@@ -9,17 +9,15 @@ from requorum.api import (
     Cluster,
     Host,
     Role,
-    Roles,
-    V2Store,
     action,
     note_each,
     operations,
     postcondition,
     record_backup,
     require,
-    role,
     step,
 )
+from requorum.internal import Roles, V2Store, role
 
 LATER_STEP = "test_finish_v2_backup"
 
@@ -42,8 +40,7 @@ def test_back_up_v2(host: Host, cluster: Cluster, v2: V2Store) -> None:
         "list the v2 keys of the member, and of its copy in a sandbox etcd"
         if is_deferred
         else "back up the v2 store, list the keys of each copy in a sandbox etcd, and fetch them",
-        otherwise="If the disk is full, free space or set another `backup.directory`.\n"
-        "If the sandbox etcd crashed, this member cannot start on its data either. "
+        otherwise="If the sandbox etcd crashed, this member cannot start on its data either. "
         "Choose another member with `etcd.survivor`, or restore a snapshot.\nThen rerun.",
     ) as executor:
         # Without quorum, a member that has restarted since the survey no longer serves v2 requests.
@@ -64,7 +61,6 @@ def test_finish_v2_backup(host: Host, v2: V2Store) -> None:
     deferred = v2.deferred_backup(LATER_STEP)
     with action(
         "back up the copied v2 store, list its keys in a sandbox etcd, and fetch them",
-        otherwise="If the disk of the backup directory is full, free space. Then rerun.",
     ) as executor:
         if deferred:
             facts = host.facts if host.facts.v2.there else replace(host.facts, v2=host.etcd.read_facts("v2").v2)

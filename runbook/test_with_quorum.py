@@ -4,27 +4,28 @@ from __future__ import annotations
 
 from requorum.api import (
     ANSWERS,
-    COPY_ADVICE,
     QUORUM,
     Cluster,
     Host,
     Role,
-    Roles,
     action,
-    check_copy_complete,
-    copy_data,
-    discard_advice,
     operations,
     postcondition,
     precondition,
-    read_revision,
     record_backup,
-    record_snapshot,
     require,
-    role,
-    save_snapshot,
     step,
     wait_for,
+)
+from requorum.internal import (
+    Roles,
+    check_copy_complete,
+    copy_data,
+    discard_advice,
+    read_revision,
+    record_snapshot,
+    role,
+    save_snapshot,
 )
 
 
@@ -69,9 +70,7 @@ def test_save_snapshot(host: Host, cluster: Cluster) -> None:
 def test_back_up_old_data(host: Host, cluster: Cluster) -> None:
     """Copy what is left on a host that will join as a new member. Step 50 also keeps the original."""
     backup, surveyed = cluster.backup.data(host.facts), cluster.surveyed_revision(host.etcd)
-    with action(
-        "copy the data directory, if it has data, and have the copy fetched", otherwise=COPY_ADVICE
-    ) as executor:
+    with action("copy the data directory, if it has data, and have the copy fetched") as executor:
         copy_data(executor, host, cluster)
     with postcondition("the copy contains the WAL and the database, if the member has them"):
         require(check_copy_complete(cluster, host.etcd))

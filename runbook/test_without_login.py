@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from requorum.api import QUORUM, Cluster, Role, Roles, Starter, note, postcondition, role, step, wait_for
+from requorum.api import QUORUM, Cluster, Role, note, postcondition, step, wait_for
+from requorum.internal import Roles, Starter, role
 
 
 @role

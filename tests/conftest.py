@@ -76,6 +76,22 @@ def _restore_signal_handlers():
         signal.signal(number, handler)
 
 
+@pytest.fixture(autouse=True, scope="session")
+def _fetch_outside_of_the_checkout(tmp_path_factory):
+    """Many runs have the checkout as their working directory, and would leave their copies in its `backups/`."""
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setenv("REQUORUM_FETCH_DIR", str(tmp_path_factory.getbasetemp() / "fetched"))
+        yield
+
+
+@pytest.fixture(autouse=True)
+def _fetch_to_own_directory(_fetch_outside_of_the_checkout):
+    """No test may find the copies of another one. The directory exists only once a run has needed it."""
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setenv("REQUORUM_FETCH_DIR", f"{os.environ['REQUORUM_FETCH_DIR']}-{uuid.uuid4().hex[:8]}")
+        yield
+
+
 @pytest.fixture(scope="module")
 def _s3_server(tmp_path_factory):
     from lab import s3

@@ -1,7 +1,7 @@
-"""A pytest plugin that runs a seeded draw of the selected tests until the time is up. `tox -e rotating` loads it.
+"""A pytest plugin that runs a seeded draw of the selected tests. `tox -e rotating` loads it.
 
-REQUORUM_DRAW is the seed. By default it is the day of the commit, so that a fix meets the draw that has found the fault.
-No test begins after REQUORUM_MINUTES.
+The seed and the length are stored here, so a commit runs the same tests on every day and on every machine.
+For further rehearsals, REQUORUM_DRAW sets another seed, and REQUORUM_MINUTES sets a time in place of the length.
 """
 
 from __future__ import annotations
@@ -10,14 +10,16 @@ import math
 import os
 import random
 import shlex
-import subprocess
 import time
 from collections import defaultdict
 from collections.abc import Iterable
 
 import pytest
 
-DEFAULT_MINUTES = 60
+SEED = "139"
+"""Advance it once for each issue, and run the draw before you submit."""
+LENGTH = 16
+"""The number of tests. It is chosen so that all of CI takes about 45 minutes."""
 TESTS_PER_FILE = 3
 """The tests of a file tend to share a lab, so a few of them run in a row."""
 
@@ -30,28 +32,29 @@ def draw(node_ids: Iterable[str], seed: str) -> list[str]:
 
     batches = []
     for file, tests in tests_of_file.items():
-        # Each file has its own generator, so that a new test does not change the draw of the other files.
-        chance = random.Random(f"{seed} {file}")
+        # Each file and each test has its own generator, so that a new test does not shuffle the others.
+        tests.sort(key=lambda node_id: random.Random(f"{seed} {node_id}").random())
         # A file with 100 tests comes first ten times as often as a file with one, so that neither crowds out the other.
-        position = chance.expovariate(math.sqrt(len(tests)))
-        batches.append((position, chance.sample(tests, min(len(tests), TESTS_PER_FILE))))
+        position = random.Random(f"{seed} {file}").expovariate(math.sqrt(len(tests)))
+        batches.append((position, tests[:TESTS_PER_FILE]))
     return [node_id for _, batch in sorted(batches) for node_id in batch]
 
 
 class Draw:
     """The hooks of one draw. With xdist, each worker makes the same draw, and the controller reports it."""
 
-    def __init__(self, seed: str, minutes: float) -> None:
+    def __init__(self, seed: str, minutes: float | None) -> None:
         self.seed = seed
         self.minutes = minutes
-        self.deadline = time.monotonic() + 60 * minutes
+        self.deadline = math.inf if minutes is None else time.monotonic() + 60 * minutes
         self.has_judged_a_test = False
         self.failed: list[str] = []
 
     def describe(self) -> list[str]:
+        limit = "" if self.minutes is None else f" REQUORUM_MINUTES={self.minutes:g}"
         return [
             f"The draw has the seed {self.seed}. To repeat it on this commit:",
-            f"    REQUORUM_DRAW={shlex.quote(self.seed)} REQUORUM_MINUTES={self.minutes:g} tox -e rotating",
+            f"    REQUORUM_DRAW={shlex.quote(self.seed)}{limit} tox -e rotating",
         ]
 
     def pytest_report_header(self) -> list[str]:
@@ -61,7 +64,10 @@ class Draw:
     def pytest_collection_modifyitems(self, items: list[pytest.Item]) -> None:
         """Draw from the tests that `-m` and `-k` have left."""
         tests = {test.nodeid: test for test in items}
-        items[:] = [tests[node_id] for node_id in draw(tests, self.seed)]
+        drawn = draw(tests, self.seed)
+        if self.minutes is None:
+            drawn = drawn[:LENGTH]
+        items[:] = [tests[node_id] for node_id in drawn]
 
     @pytest.hookimpl(tryfirst=True)
     def pytest_runtest_protocol(self) -> bool | None:
@@ -94,18 +100,10 @@ class Draw:
             terminalreporter.write_line(f"    pytest {shlex.quote(node_id)}")
 
 
-def _read_seed(config: pytest.Config) -> str:
-    if seed := os.environ.get("REQUORUM_DRAW"):
-        return seed
-    try:
-        day = subprocess.check_output(["git", "log", "-1", "--format=%cs"], cwd=config.rootpath, text=True)
-    except (OSError, subprocess.CalledProcessError) as error:
-        raise pytest.UsageError("git cannot date the commit. Set REQUORUM_DRAW to any seed.") from error
-    return day.strip()
-
-
-def _read_minutes() -> float:
-    minutes = os.environ.get("REQUORUM_MINUTES") or DEFAULT_MINUTES
+def _read_minutes() -> float | None:
+    minutes = os.environ.get("REQUORUM_MINUTES")
+    if not minutes:
+        return None
     try:
         return float(minutes)
     except ValueError as error:
@@ -113,4 +111,4 @@ def _read_minutes() -> float:
 
 
 def pytest_configure(config: pytest.Config) -> None:
-    config.pluginmanager.register(Draw(_read_seed(config), _read_minutes()))
+    config.pluginmanager.register(Draw(os.environ.get("REQUORUM_DRAW") or SEED, _read_minutes()))

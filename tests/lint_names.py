@@ -1,6 +1,6 @@
 """Reject the names `one` and `found`, which do not say what they hold. ruff has no rule for that.
 
-`found` may stand beside `expected`, as in an error. It also stays where a release has used it.
+`found` may stand beside `expected`, as in an error.
 """
 
 from __future__ import annotations
@@ -12,8 +12,6 @@ from pathlib import Path
 
 SOURCES = ("requorum", "runbook", "checks", "lab", "bench", "conftest.py")
 VAGUE_NAMES = ("one", "found")
-RELEASED_FUNCTIONS = ("expiring_members", "hosts_with_faults", "unresponsive_members", "with_wrong_owner")
-"""Steps may pass `found` to these by keyword."""
 
 
 def find_vague_names(source: str) -> Iterator[tuple[int, str]]:
@@ -25,7 +23,7 @@ def find_vague_names(source: str) -> Iterator[tuple[int, str]]:
             allowed.update(field.target for field in node.body if isinstance(field, ast.AnnAssign))
         elif isinstance(node, ast.FunctionDef):
             arguments = {argument.arg: argument for argument in (*node.args.args, *node.args.kwonlyargs)}
-            if "found" in arguments and ("expected" in arguments or node.name in RELEASED_FUNCTIONS):
+            if "found" in arguments and "expected" in arguments:
                 allowed.add(arguments["found"])
         name = _name_bound_by(node)
         if name in VAGUE_NAMES and node not in allowed and not _is_property(node):

@@ -22,7 +22,7 @@ def leaks(content: str | bytes, values: Iterable[str]) -> list[str]:
 
 
 def leaks_in_folder(folder: Path, values: Iterable[str]) -> list[str]:
-    """Return the leaks in every file of a run's directory, except under backup/."""
-    files = [path for path in folder.rglob("*") if path.is_file() and path.relative_to(folder).parts[0] != "backup"]
+    """Return the leaks in every file of a run's directory."""
+    files = [path for path in folder.rglob("*") if path.is_file()]
     assert files, f"{folder} is empty"
     return [f"{path.name}: {leak}" for path in files for leak in leaks(path.read_bytes(), values)]

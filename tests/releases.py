@@ -7,8 +7,19 @@ from pathlib import Path
 
 from tests import needs
 
-RELEASES = ("ca055b3", "beb47358", "a9134f2f", "f2f98ca6", "644bc64f", "57391da8", "569b4a7a", "c4f00eea", "6954dd22")
-FIRST, SECOND, THIRD, FOURTH, FIFTH, SIXTH, SEVENTH, EIGHTH, NINTH = RELEASES
+RELEASES = (
+    "ca055b3",
+    "beb47358",
+    "a9134f2f",
+    "f2f98ca6",
+    "644bc64f",
+    "57391da8",
+    "569b4a7a",
+    "c4f00eea",
+    "6954dd22",
+    "3775ff8b",
+)
+FIRST, SECOND, THIRD, FOURTH, FIFTH, SIXTH, SEVENTH, EIGHTH, NINTH, TENTH = RELEASES
 PROJECT = Path(__file__).parents[1]
 
 

@@ -5,8 +5,6 @@ A test without such a marker gets that of its directory. CONTRIBUTING.md says wh
 
 from __future__ import annotations
 
-import zlib
-
 import pytest
 
 TIERS = ("quick", "pythons", "always", "rotating", "on_request")
@@ -33,11 +31,9 @@ def mark_tier(test: pytest.Item) -> None:
         return
     for directory, tier in TIER_OF_DIRECTORY.items():
         if test.nodeid.startswith(directory):
-            # Release 0.8.0 documents `-m 'rotating(group=3)'`, which selects a twelfth of the files.
-            group = zlib.crc32(test.path.name.encode()) % 12 + 1
-            test.add_marker(getattr(pytest.mark, tier)(group=group))
+            test.add_marker(tier)
             return
 
 
 def boots_kubernetes(test: pytest.Item) -> bool:
-    return test.nodeid.startswith(("tests/rehearsal/test_kube", "tests/rehearsal/statefulset/"))
+    return test.nodeid.startswith(("tests/rehearsal/kubernetes/test_kube", "tests/rehearsal/statefulset/"))

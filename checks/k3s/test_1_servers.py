@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from requorum.k3s.api import (
+from requorum.k3s.internal import (
     ALWAYS,
     On,
     ServerHost,
@@ -11,6 +11,7 @@ from requorum.k3s.api import (
     postcondition,
     require,
     step,
+    verify_settings,
     verify_size,
     verify_speed,
     verify_upgrade,
@@ -29,8 +30,15 @@ def test_server(host: ServerHost, servers: Servers) -> None:
 @step(11, "Check the history, the members, the alarms and the token", on=On.CONTROL_NODE, when=ALWAYS)
 def test_cluster(servers: Servers) -> None:
     """A second cluster that an emptied server has bootstrapped can be healthy, and can have the same ID."""
-    with postcondition("the servers are one cluster with the same keys, no alarm is raised, and the token fits"):
+    with postcondition("the servers are one cluster with the same key names, no alarm is raised, and the token fits"):
         require(servers.problems())
+    note("The keys' names and revisions were compared. Whether their values agree is unknown.")
+
+
+@step(37, "The members have the same settings", on=On.CONTROL_NODE, when=ALWAYS)
+def test_same_settings() -> None:
+    """A member with other limits or APIs refuses some clients. A difference in tuning only gives a warning."""
+    verify_settings()
 
 
 @step(60, "The members are fast enough", on=On.CONTROL_NODE, when=ALWAYS)

@@ -2,20 +2,23 @@
 
 from __future__ import annotations
 
-from requorum.statefulset.api import (
+from requorum.statefulset.internal import (
     ALWAYS,
     On,
     PodHost,
     StatefulSet,
     check_unique_names,
+    command_for,
     compare_with_backups,
     inspect_newest_backup,
     note_each,
     postcondition,
     require,
     skip,
+    skip_comparison,
     step,
     verify_certificates,
+    verify_settings,
     verify_size,
     verify_speed,
     verify_upgrade,
@@ -37,6 +40,11 @@ def test_cluster_is_whole(statefulset: StatefulSet) -> None:
         require(statefulset.faults())
     with postcondition("each member has its own name"):
         require(check_unique_names(statefulset.survey.members.members))
+    if statefulset.survey.lacks_hashes:
+        skip_comparison(
+            "Their revisions agree, but the image has no shell to log in with. "
+            f"`{command_for('plan')}` compares the keys from a temporary pod."
+        )
 
 
 @step(18, "Check when the certificates expire", on=On.WITH_TLS, when=ALWAYS)
@@ -51,6 +59,12 @@ def test_recoverable(statefulset: StatefulSet) -> None:
     with postcondition("the permissions, the settings and the claims allow a rebuild"):
         require(statefulset.check_recoverable())
     note_each(statefulset.advice())
+
+
+@step(37, "The members have the same settings", on=On.CONTROL_NODE, when=ALWAYS)
+def test_same_settings() -> None:
+    """A member with other limits or APIs refuses some clients. A difference in tuning only gives a warning."""
+    verify_settings()
 
 
 @step(50, "Check the age of the newest backup", on=On.CONTROL_NODE, when=ALWAYS)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shutil
 import tempfile
 from collections.abc import Callable
 from contextlib import closing
@@ -11,6 +12,7 @@ from lab import inventory, kubernetes, saved, state, wait, writer
 from lab.client import ROOT
 from lab.past import history, other_etcd
 from lab.power import PoweredHosts
+from lab.spec import ON_MASTERS
 
 NIGHTLY_SNAPSHOT = "/backup/nightly.db"
 """A snapshot on the first host, from before the earlier recovery."""
@@ -71,10 +73,16 @@ def _lose_and_recover(lab: PoweredHosts) -> None:
     else:
         lab.run(survivor, lab.runtime_of(survivor).stop)
     with tempfile.TemporaryDirectory(dir=lab.record.directory) as directory:
-        arguments = ["-i", _write_inventory(lab, Path(directory)), "--reports", directory]
-        if lab.record.spec.has_own_etcd:
+        path = _write_inventory(lab, Path(directory))
+        # Every lab must get the same past, whichever member led. Only that of Kubernetes has a bump.
+        spec = lab.record.spec
+        inventory.set_bump_revision(Path(path), bool(lab.record.control_planes) or spec.topology in ON_MASTERS)
+        arguments = ["-i", path, "--reports", directory]
+        if spec.has_own_etcd:
             arguments.append("--allow-untested-version")
         history.run_requorum("recover", *arguments)
+    # Like its reports, what that recovery has fetched is no part of the past.
+    shutil.rmtree(lab.record.backups, ignore_errors=True)
     lab.wait_healthy()
     kubernetes.wait_ready(lab)
 

@@ -130,6 +130,16 @@ class Etcd:
                 return member
         raise LabError(f"no member in the namespace {self.namespace.name} serves a linearizable read")
 
+    def lead(self, member: int) -> None:
+        """Make a member the leader. All members must be serving."""
+        statuses = {}
+        for ordinal in self.members:
+            with closing(self.client(ordinal)) as client:
+                statuses[ordinal] = client.call("/maintenance/status")
+        for ordinal, status in statuses.items():
+            if ordinal != member and status["leader"] == status["header"]["member_id"]:
+                self.etcdctl(ordinal, "move-leader", f"{int(statuses[member]['header']['member_id']):x}")
+
     def wait_whole(self, within: float = 180) -> None:
         """Wait until every pod is Ready, serves linearizable reads, and lists exactly these members as voters."""
 

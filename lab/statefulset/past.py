@@ -52,7 +52,7 @@ def build(etcd: Etcd) -> None:
         history.write_orders(client, "spring")
     with tempfile.TemporaryDirectory(dir=etcd.namespace.directory) as directory:
         inventory = Path(directory, "inventory.yaml")
-        environment = etcd.namespace.environment
+        environment = etcd.namespace.environment | {"REQUORUM_FETCH_DIR": directory}
         history.run_requorum(*etcd.init_arguments(inventory), environment=environment)
         _lose_quorum(etcd)
         options = ["--reports", directory, "--confirm", etcd.namespace.name]

@@ -112,7 +112,10 @@ def _count_watched_seconds(start: float, end: float, runs: Sequence[Seen]) -> fl
 
 
 def _judge_tasks(summary: Summary, folder: Path) -> Iterator[str]:
-    """A task is done if its step has passed again without listing it, or if the recovery was rolled back."""
+    """A task is done if its step has passed again without listing it, or if the recovery was rolled back.
+
+    One with a cause may also be dropped if nothing is lost, and one for lack of a bump after a later bump.
+    """
     if summary["class"] == "aborted":
         return
     open_notes: list[dict[str, Any]] = []
@@ -121,10 +124,19 @@ def _judge_tasks(summary: Summary, folder: Path) -> Iterator[str]:
         ends = [record for record in records if record["kind"] == "step-ended"]
         passed = {end["step"] for end in ends if end["outcome"] == "passed"}
         open_notes = [note for note in open_notes if note.get("is_lasting") or note["step"] not in passed]
+        if any(record["kind"] == "ended" and record.get("bump") for record in records):
+            open_notes = [note for note in open_notes if _find_cause(note) != "reused-revisions"]
         open_notes += [record for record in records if record.get("topic") == "manual-task"]
     for note in open_notes:
+        if _find_cause(note) and summary["loss"] and summary["loss"]["extent"] == "none":
+            continue
         if note["text"] not in summary["tasks"]:
             yield f"an open task is not listed: {note['text']}"
+
+
+def _find_cause(note: dict[str, Any]) -> str:
+    """Return what makes a task necessary. Earlier releases have it only in the text."""
+    return str(note.get("cause", "reused-revisions" if "miss events silently" in note["text"] else ""))
 
 
 def _read_journal(folder: Path) -> list[dict[str, Any]]:

@@ -3,6 +3,7 @@
 1. No acknowledged write, user, role or lease is lost, and no deleted user returns, unless the operator has consented.
    A write that no host has any more needs no consent, if the run says that writes of its time can be missing.
 2. A cluster that serves does not stop for longer than the run has announced, and its members serve afterwards.
+   A short lease that a client keeps renewing does not expire.
 3. The other application's etcd is not touched.
 4. A backup is not removed if it has keys that exist nowhere else.
 5. The run's account of the loss, the time without writes and the open tasks is true (`lab.witness.account`).
@@ -24,6 +25,7 @@ from lab.errors import LabError
 from lab.load import TimedWrite
 from lab.witness.account import Seen, judge_account, read_stated_loss
 from lab.witness.changes import Change, Changes, read_traces
+from lab.witness.lease import holding_lease
 from lab.witness.load import writing
 from lab.witness.looks import Accounts, Look, look_at_members
 from lab.witness.loss import MISSING, AbsentWrite, is_admitted
@@ -41,6 +43,8 @@ _ANNOUNCES_STOP = re.compile(
 )
 _ANNOUNCES_PAUSE = re.compile(r"[Ww]rites (will|may) pause|can interrupt writes")
 _CONSENT = ("--accept-loss", "--restore")
+_WITHOUT_LEASE = ("backup", "--restore", "--to-revision", "--rescue")
+"""The leased key would come back with a restore, and then vanish in the middle of it."""
 _SETTLE_SECONDS = 20
 
 
@@ -72,7 +76,16 @@ class Run:
     @property
     def has_consent(self) -> bool:
         """Whether the operator has agreed to lose writes."""
-        return any(argument.partition("=")[0] in _CONSENT for argument in self.arguments)
+        return self.has_any(_CONSENT)
+
+    def has_any(self, words: Sequence[str]) -> bool:
+        """Return whether the command has one of these subcommands or options."""
+        return any(argument.partition("=")[0] in words for argument in self.arguments)
+
+    @property
+    def may_end_leases(self) -> bool:
+        """Whether the operator has been told that clients will not be served, or has agreed to a loss."""
+        return self.announced_pause > ELECTION_SECONDS or self.has_consent or self.has_any(["--accept-pause"])
 
     @property
     def announced_pause(self) -> float:
@@ -178,18 +191,21 @@ class Witness:
         before = look_at_members(self.scene)
         other_etcd = self.scene.describe_other_etcd()
         backups = _read_backups(self.scene.list_backups())
-        with writing(self.scene, self._key_numbers) as load:
-            began = time.monotonic()
-            yield run
-            ended = time.monotonic()
+        with holding_lease(self.scene, [] if run.has_any(_WITHOUT_LEASE) else list(before)) as had_lease:
+            with writing(self.scene, self._key_numbers) as load:
+                began = time.monotonic()
+                yield run
+                ended = time.monotonic()
+            # A killed run may have stopped a member that it was about to start.
+            must_serve = list(before) if run.exit >= 0 else []
+            after = self._wait_for(must_serve, at_least=run.claimed_members)
         acknowledged = load.acknowledged
         write_times = [write.ended for write in acknowledged]
         pause = find_longest_pause(write_times, ended)
-        # A killed run may have stopped a member that it was about to start.
-        must_serve = list(before) if run.exit >= 0 else []
-        after = self._wait_for(must_serve, at_least=run.claimed_members)
 
         faults = list(_judge_service(run, pause, must_serve, after))
+        if had_lease and not self._has_consent:
+            faults += _judge_lease(run, after)
         stopped_at = max(began, pause.start) if before else began
         excused_before = set(self._excused)
         expected_accounts = self._accounts
@@ -203,6 +219,8 @@ class Witness:
         faults += _judge_other_etcd(other_etcd, self.scene.describe_other_etcd())
         faults += self._judge_backups(backups)
         print(f"witness: {len(acknowledged)} writes were acknowledged, with a longest pause of {pause.seconds:.1f} s.")
+        if had_lease:
+            print(f"witness: it had a short lease during these {ended - began:.0f} s.")
         if faults:
             raise WitnessError("\n  ".join(["the witness objects:", *faults]) + f"\nThe run printed:\n{run.output}")
 
@@ -348,6 +366,11 @@ def _judge_service(run: Run, pause: Pause, must_serve: Sequence[str], after: dic
             yield f"{member} served the witness before the run, and no longer does"
     if len(after) < run.claimed_members:
         yield f"the run has succeeded with {run.claimed_members} members, but {len(after)} serve the witness"
+
+
+def _judge_lease(run: Run, after: dict[str, Look]) -> Iterator[str]:
+    if after and not run.may_end_leases and not any(look.has_leased_key for look in after.values()):
+        yield "the witness's lease has expired and its key is gone, although the witness kept renewing it"
 
 
 def _judge_other_etcd(before: dict[str, str], after: dict[str, str]) -> Iterator[str]:

@@ -10,6 +10,7 @@ from lab.client import ROOT, Client, KeyValue
 from lab.errors import LabError
 from lab.parallel import in_parallel
 from lab.past import history
+from lab.witness.lease import KEY as LEASED_KEY
 from lab.witness.scene import Scene
 
 Accounts = dict[str, str]
@@ -25,6 +26,7 @@ class Look:
 
     keys: dict[bytes, KeyValue]
     accounts: Accounts
+    has_leased_key: bool
 
 
 def look_at_members(scene: Scene) -> dict[str, Look]:
@@ -43,7 +45,8 @@ def _look_at(scene: Scene, member: str) -> Look | None:
         with closing(scene.connect(member, ROOT, _READ_TIMEOUT)) as client:
             keys = client.read_all(prefix=history.PREFIX.encode())
             keys |= client.read_all(prefix=history.WITNESS_PREFIX.encode())
-            return Look(keys, _read_accounts(client))
+            has_leased_key = keys.pop(LEASED_KEY.encode(), None) is not None
+            return Look(keys, _read_accounts(client), has_leased_key)
     except LabError:
         return None
 

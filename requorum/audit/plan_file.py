@@ -25,6 +25,9 @@ _QUOTED_LOCAL_PATH = re.compile(r"'((?:backup/|<)[^'\n]*)'")
 _WHOLE_MOVE = re.compile(r"^(mv .*)/\* (.*(?<!/log)(?<!/log'))/    \(all but .*\)$")
 """Up to release 0.6.0, a move aside also took other programs' files. A plan that allows that covers today's move."""
 
+_BUMP = re.compile(r"(--bump-revision|compacted revision by) (?:\d+|<amount>)")
+"""A plan has no key for a revision bump. In a restore, only the text of a change shows it."""
+
 _VOLATILE = tuple(
     (re.compile(pattern), replacement)
     for pattern, replacement in (
@@ -33,8 +36,7 @@ _VOLATILE = tuple(
         (r"(append a hard state to \S+/)\S+ at byte \d+: [0-9a-f]+", r"\1<last segment>"),
         (r"(save the original segment as \S+/)\S+", r"\1<last segment>"),
         (r"(compare every key) at revision \d+", r"\1"),
-        (r"(--bump-revision) \d+", r"\1 <amount>"),  # it grows while a cluster that is to be replaced accepts writes
-        (r"(compacted revision by) \d+", r"\1 <amount>"),
+        (_BUMP, r"\1 <amount>"),  # it grows while a cluster that is to be replaced accepts writes
         (r"(has replaced process) \d+", r"\1 <PID>"),
         (r"\b\d{4}-?\d\d-?\d\d[T _-]?\d\d:?\d\d:?\d\d(\.\d+)?Z?", "<time>"),
     )
@@ -84,6 +86,10 @@ class PlannedChange:
     def key(self) -> tuple[str, str, str]:
         """The step, the host and the text. Changes with equal keys are the same."""
         return self.step, self.host, "\n".join(self.change)
+
+    @property
+    def is_bump(self) -> bool:
+        return any(map(_BUMP.search, self.change))
 
 
 @dataclass(frozen=True)

@@ -11,9 +11,10 @@ from contextlib import contextmanager, suppress
 from typing import TextIO
 
 from requorum.audit.journal.file import utc_now
-from requorum.common import progress
+from requorum.audit.stdout import discard
+from requorum.common import progress, times
 from requorum.common.progress import BYTES, Update
-from requorum.common.text import first_line, size
+from requorum.common.text import and_more, first_line, size
 
 RATE_SECONDS = 15.0
 """The rate is the average over about this long, so that it follows a link that slows down."""
@@ -67,15 +68,15 @@ class Meter:
         if self._last.unit != BYTES:
             parts[0] += f" {self._last.unit}"
         if not done:
-            return ", ".join([*(parts if total else ()), f"{duration(age)} so far"])
+            return ", ".join([*(parts if total else ()), f"{times.age(age)} so far"])
         if done == total:
             parts.append("finishing")
         elif age - last_age >= STALL_SECONDS:
-            parts.append(f"no progress for {duration(age - last_age)}")
+            parts.append(f"no progress for {times.age(age - last_age)}")
         elif last_age > first_age:
             rate = (done - first_done) / (last_age - first_age)
             parts.append(f"{self._amount(rate)}/s")
-            parts.append(f"{duration((total - done) / rate)} left" if total else f"{duration(age)} so far")
+            parts.append(f"{times.age(max(1, (total - done) / rate))} left" if total else f"{times.age(age)} so far")
         return ", ".join(parts)
 
     @property
@@ -111,15 +112,8 @@ def lay_out(meters: Sequence[Meter], now: float, columns: int, rows: int) -> lis
         blocks = [[meter.label, f"  {meter.bar(now, min(room - 2, _MAX_BAR))}"] for meter in meters]
     if len(blocks) * len(blocks[0]) > rows:
         shown = max(1, (rows - 1) // len(blocks[0]))
-        blocks[shown:] = [[f"and {len(blocks) - shown} more"]] if shown < len(blocks) else []
+        blocks[shown:] = [[and_more(len(blocks) - shown)]] if shown < len(blocks) else []
     return [line[:columns] for block in blocks for line in block]
-
-
-def duration(seconds: float) -> str:
-    """Return a rounded time, such as ``45 s``, ``12 min`` or ``2.5 h``."""
-    if seconds < 99.5:
-        return f"{max(1, seconds):.0f} s"
-    return f"{seconds / 60:.0f} min" if seconds < 99.5 * 60 else f"{seconds / 3600:.1f} h"
 
 
 class ProgressDisplay:
@@ -181,9 +175,8 @@ class ProgressDisplay:
         with self._lock:
             self._take_updates()
             bars = self._render_bars()
-            self._stream.write(f"{_ERASE_BELOW if self._bars else ''}{text}{bars}")
+            self._send(f"{_ERASE_BELOW if self._bars else ''}{text}{bars}")
             self._bars = bars
-            self._stream.flush()
 
     def refresh(self) -> None:
         """Redraw the bars, or print the lines that are due."""
@@ -235,7 +228,10 @@ class ProgressDisplay:
             self._bars = bars
 
     def _send(self, text: str) -> None:
-        if text:
-            with suppress(OSError):  # the terminal may be gone, and the work must go on
-                self._stream.write(text)
-                self._stream.flush()
+        if not text:
+            return
+        try:
+            self._stream.write(text)
+            self._stream.flush()
+        except OSError:  # The terminal or the reader is gone, and the work must go on.
+            discard(self._stream)

@@ -3,8 +3,12 @@
 import os
 import sys
 from collections.abc import Iterable
+from contextlib import suppress
 from pathlib import Path
 from typing import TextIO
+
+DESCRIPTORS = range(1024)
+"""Not every system can list the open descriptors. The terminal's are opened early, so their numbers are low."""
 
 
 def show(text: str) -> None:
@@ -28,6 +32,13 @@ def write_bytes(parts: Iterable[bytes]) -> None:
 
 
 def discard(stream: TextIO) -> None:
-    """Redirect a broken stream to /dev/null. Python would otherwise flush it again when it exits, and exit with 120."""
+    """Redirect a broken stream to /dev/null. Python would otherwise flush it again when it exits, and exit with 120.
+
+    That includes every other descriptor of the same terminal or pipe, such as the copies that pytest keeps.
+    """
+    broken = os.fstat(stream.fileno())
     with Path(os.devnull).open("wb") as nowhere:
-        os.dup2(nowhere.fileno(), stream.fileno())
+        for descriptor in DESCRIPTORS:
+            with suppress(OSError):  # It is not open.
+                if os.path.samestat(os.fstat(descriptor), broken):
+                    os.dup2(nowhere.fileno(), descriptor)

@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING
 from requorum.cli.cluster import FAILED, REFUSED, count_of, destination_argument, load_cluster, warn
 from requorum.cli.json_output import Document, add_option
 from requorum.cli.parser import INTERRUPTED, USAGE_ERROR, Parser
+from requorum.common.parsing.location import S3Url
 
 if TYPE_CHECKING:
     from requorum.inventory import Inventory
@@ -38,6 +39,11 @@ _JOBS = {
     "statefulset": "requorum.statefulset.backup:StatefulSetJob",
 }
 _NO_BACKUP = "No backup was made, and none was removed."
+_CHOOSE_ENCRYPTION = """\
+Add this line below `backup:` in {path}, with the public key that `age-keygen -o key.txt` prints:
+  encrypt_to: [age1...]
+If everyone who can read the bucket may have those secrets, add this line instead:
+  encrypt_to: none"""
 
 
 def add_arguments(parser: Parser) -> None:
@@ -77,6 +83,11 @@ def run(args: argparse.Namespace) -> int:
     if inventory.backup.to_fault and not args.to:
         reason = f"`backup.to` cannot be used. {inventory.backup.to_fault}"
         return _give_up(args.document, USAGE_ERROR, [reason], [f"Correct it in {inventory.path}, or give --to."])
+    is_encrypted = bool(args.encrypt_to or inventory.backup.encrypt_to)
+    destination = args.to or inventory.backup.to
+    if isinstance(destination, S3Url) and not is_encrypted and not inventory.backup.allows_plain_upload:
+        reason = f"The backup would go to {destination} unencrypted, with every secret in etcd and any private keys."
+        return _give_up(args.document, USAGE_ERROR, [reason], [_CHOOSE_ENCRYPTION.format(path=inventory.path)])
     umask = os.umask(0o077)
     try:
         return _back_up(inventory, args, args.document)

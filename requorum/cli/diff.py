@@ -13,6 +13,7 @@ from requorum.audit.stdout import discard, write_bytes
 from requorum.cli.json_output import Document, add_option
 from requorum.cli.parser import TROUBLE, Parser, identities_of, path_argument
 from requorum.cli.reading import PATH_HELP, report_doubts, run_guarded, showing_progress
+from requorum.common.parsing.utf8 import escape
 
 if TYPE_CHECKING:
     from requorum.offline.salvage.reading.difference import Group
@@ -82,7 +83,6 @@ def _diff(args: argparse.Namespace) -> int:
 
 
 def _as_json(sides: dict[str, Side], groups: list[Group]) -> Document:
-    from requorum.common.parsing.utf8 import escape
     from requorum.offline.salvage.reading.difference import KINDS
 
     document: Document = {

@@ -15,9 +15,11 @@ from dataclasses import replace
 from itertools import chain
 from typing import TYPE_CHECKING
 
+from requorum.audit.stdout import show
 from requorum.cli import json_output
 from requorum.cli.parser import Parser
 from requorum.common import bundle
+from requorum.common.parsing.utf8 import printable
 
 if TYPE_CHECKING:
     from requorum.offline.logs.scan import Finding
@@ -130,7 +132,6 @@ def _explain_message(args: argparse.Namespace, words: list[str], codes: list[str
 def _explain_files(args: argparse.Namespace, paths: list[str]) -> int:
     """Explain some logs. Each is judged by itself, because one member's start does not end another's fault."""
     from requorum.cli.log_input import LogError, read_blocks
-    from requorum.common.parsing.utf8 import printable
     from requorum.offline.logs.scan import scan
     from requorum.offline.logs.situations import SITUATIONS
 
@@ -153,7 +154,6 @@ def _explain_files(args: argparse.Namespace, paths: list[str]) -> int:
 
 def _explain_input(args: argparse.Namespace, known: dict[str, str], *, is_requested: bool) -> int:
     """Explain the log on standard input, or list the codes if there is none."""
-    from requorum.audit.stdout import show
     from requorum.cli.log_input import LogError, read_blocks
     from requorum.offline.logs.scan import scan
 
@@ -186,8 +186,6 @@ def _is_pipe() -> bool:
 
 
 def _explain_codes(args: argparse.Namespace, codes: list[str], known: dict[str, str]) -> int:
-    from requorum.audit.stdout import show
-
     if known_codes := [code for code in codes if code in known]:
         args.document["explanations"] = [_describe_code(code, known) for code in known_codes]
         show("\n\n".join(_explain(code, known[code]) for code in known_codes))
@@ -204,7 +202,6 @@ def _describe_code(code: str, known: dict[str, str]) -> json_output.Document:
 
 
 def _show_findings(args: argparse.Namespace, findings: list[Finding]) -> int:
-    from requorum.audit.stdout import show
     from requorum.offline.logs import wording
     from requorum.offline.logs.situations import PLAN
 

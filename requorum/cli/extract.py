@@ -13,6 +13,7 @@ from requorum.cli.cluster import FAILED, warn
 from requorum.cli.parser import Parser
 from requorum.common.parsing.backup_names import ENCRYPTED, MANIFEST, SNAPSHOT
 from requorum.common.parsing.identity import parse_identity_paths
+from requorum.common.parsing.location import parse_location
 
 if TYPE_CHECKING:
     from requorum.offline.backups.format import Backup
@@ -41,7 +42,6 @@ def add_arguments(parser: Parser) -> None:
 
 
 def run(args: argparse.Namespace) -> int:
-    from requorum.common.parsing.location import parse_location
     from requorum.offline.backups.catalog import open_folder
     from requorum.offline.backups.plain_copy import load_backup, reading
     from requorum.offline.backups.snapshot_file import SnapshotError

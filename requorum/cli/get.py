@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING
 from requorum.cli.cluster import FAILED, warn
 from requorum.cli.parser import USAGE_ERROR, Parser, identities_of, path_argument
 from requorum.cli.reading import PATH_HELP, report_doubts, run_guarded, showing_progress
+from requorum.common.parsing.utf8 import escape
 from requorum.etcd.config.values import FALSE_SPELLINGS, is_true
 
 if TYPE_CHECKING:
@@ -159,12 +160,10 @@ def _report_left_out(wal: WalChanges) -> None:
 
 
 def _list_keys(keys: Collection[bytes]) -> str:
-    from requorum.common.parsing.utf8 import escape
+    from requorum.common.text import abridge
 
-    lines = [f"  {escape(key)}" for key in sorted(keys)[:_NAMED_KEYS]]
-    if len(keys) > _NAMED_KEYS:
-        lines.append(f"  and {len(keys) - _NAMED_KEYS:,} more")
-    return "\n".join(lines)
+    names = [escape(key) for key in sorted(keys)]
+    return "\n".join(f"  {line}" for line in abridge(names, _NAMED_KEYS, grouped=True))
 
 
 def _refuse_revision(revision: int, readable: Sequence[range], *, is_rescued: bool) -> None:

@@ -15,6 +15,7 @@ from requorum.cli.json_output import add_option
 from requorum.cli.parser import USAGE_ERROR, Parser, identities_of, path_argument
 from requorum.cli.salvage import advice_for, refuse
 from requorum.common import invocation
+from requorum.common.parsing.location import is_url, parse_location
 
 if TYPE_CHECKING:
     from requorum.inventory import Inventory
@@ -54,8 +55,6 @@ def add_arguments(parser: Parser) -> None:
 
 
 def _snapshot(text: str) -> str:
-    from requorum.common.parsing.location import is_url, parse_location
-
     try:
         return str(parse_location(text) if is_url(text) else path_argument(text))
     except ValueError as error:

@@ -75,11 +75,9 @@ def _inspect(paths: Sequence[Path], identities: Sequence[Path]) -> tuple[str, Do
             files.callback(source.require_unchanged)
         members = [inspect_input(source, files, with_usage=True) for source in sources]
         comparison = compare(Histories(members))
-        is_asked, sentences, rescue = (
-            any(member.may_have_lost_keys and member.damage for member in members),
-            list[str](),
-            None,
-        )
+        is_asked = any(member.may_have_lost_keys and member.damage for member in members)
+        sentences: list[str] = []
+        rescue = None
         if not comparison.needs_choice and (is_asked or any(member.database.damage for member in members)):
             from requorum.offline.salvage.inspection.prediction import predict_rescue
 

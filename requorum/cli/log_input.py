@@ -5,8 +5,9 @@ from __future__ import annotations
 import importlib
 import io
 from collections.abc import Iterator
-from typing import IO, Any
+from typing import IO
 
+from requorum.common.files import Rewound
 from requorum.offline.backups.file_types import DATABASE, DECOMPRESSORS, MAGIC_BYTES, format_of
 
 _BLOCK_BYTES = 1 << 18
@@ -17,28 +18,12 @@ class LogError(Exception):
     """A stream is no readable log. The message is the reason, without a full stop."""
 
 
-class _Rewound(io.RawIOBase):
-    """A stream with the bytes that were already read from it."""
-
-    def __init__(self, head: bytes, rest: IO[bytes]) -> None:
-        self._head = io.BytesIO(head)
-        self._rest = rest
-
-    def readable(self) -> bool:
-        return True
-
-    def readinto(self, buffer: Any) -> int:
-        data = self._head.read(len(buffer)) or self._rest.read(len(buffer))
-        buffer[: len(data)] = data
-        return len(data)
-
-
 def read_blocks(stream: IO[bytes]) -> Iterator[bytes]:
     """Yield the text of a log. Raises LogError and OSError."""
     head = stream.read(MAGIC_BYTES)
     if len(head) < MAGIC_BYTES:
         stream = io.BytesIO()  # A terminal reports the end only once.
-    whole = io.BufferedReader(_Rewound(head, stream))
+    whole = io.BufferedReader(Rewound(head, stream))
     kind = format_of(head)
     if kind not in DECOMPRESSORS:
         yield from _read_text(whole)

@@ -6,12 +6,12 @@ Every sample has a `cluster` label, so the files of several checks can share a d
 from __future__ import annotations
 
 import os
-import tempfile
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 
 from requorum.audit.journal.records import PerformanceMeasured
 from requorum.audit.report.performance import sync_seconds
+from requorum.common.files import atomic_file
 from requorum.plugin.fleet.entries import Entry
 from requorum.run.verdict import Verdict
 
@@ -86,11 +86,6 @@ def _escape(label: str) -> str:
 
 def write_metrics(path: Path, text: str) -> None:
     """Replace the file atomically with one that node_exporter's user can read. Raises OSError."""
-    descriptor, part = tempfile.mkstemp(prefix=".requorum-", suffix=".part", dir=path.parent)
-    try:
-        with open(descriptor, "w", encoding="utf-8", errors="replace") as file:
-            os.fchmod(descriptor, 0o644)
-            file.write(text)
-        os.replace(part, path)
-    finally:
-        Path(part).unlink(missing_ok=True)
+    with atomic_file(path) as file:
+        os.fchmod(file.fileno(), 0o644)  # whatever the umask
+        file.write(text.encode(errors="replace"))

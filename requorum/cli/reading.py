@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING
 from requorum.cli.cluster import warn
 from requorum.cli.json_output import Document
 from requorum.cli.salvage import refuse
+from requorum.common.parsing.utf8 import escape
 
 if TYPE_CHECKING:
     from requorum.etcd.storage.mvcc import KeyRange
@@ -26,8 +27,6 @@ def showing_progress() -> AbstractContextManager[None]:
 
 def report_doubts(source: Source, keys: KeyRange) -> None:
     """Print what is damaged, left out or uncertain to standard error."""
-    from requorum.common.parsing.utf8 import escape
-
     for label, sentences in (("DAMAGED", source.damage), ("note", source.notes)):
         if sentences:
             warn(label, *sentences)

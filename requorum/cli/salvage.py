@@ -7,10 +7,14 @@ import os
 import re
 import sys
 from collections.abc import Sequence
+from contextlib import ExitStack
 from dataclasses import asdict, replace
+from datetime import datetime, timezone
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from requorum.audit.stdout import show
 from requorum.cli.cluster import FAILED, REFUSED, load_cluster, warn
 from requorum.cli.json_output import Document, add_option
 from requorum.cli.parser import USAGE_ERROR, Parser, identities_of, path_argument
@@ -73,9 +77,6 @@ def _revision(text: str) -> int | None:
 
 
 def run(args: argparse.Namespace) -> int:
-    from contextlib import ExitStack
-    from functools import partial
-
     from requorum.audit.progress_display import ProgressDisplay
     from requorum.etcd.snapshot import RESCUE
     from requorum.offline.backups.snapshot_file import SnapshotError
@@ -182,11 +183,8 @@ def advice_for(
     options = [*(["--etcd", etcd] if etcd else []), *([f"--prefer={preferred}"] if preferred else [])]
     if bumps:
         options.append("--bump")
-    sources = list(map(_word, paths)) or [
-        "-i",
-        invocation.current().inventory,
-        *invocation.current().password_arguments,
-    ]
+    request = invocation.current()
+    sources = list(map(_word, paths)) or ["-i", request.inventory, *request.password_arguments]
     return PathAdvice([*sources, "-o", _word(output), *keys, *options], paths, identities)
 
 
@@ -224,21 +222,16 @@ def _advise_restore(output: Path, made: Rebuilt, bump: int) -> str:
         steps.append("This data is from k3s or RKE2. To get the commands that restore it, run:")
         if not inventory:
             steps.append(f"  {invocation.subcommand('init --from-host SERVER -o k3s.yaml')}")
-        plan = invocation.join(
-            [
-                "plan",
-                "-i",
-                inventory or "k3s.yaml",
-                *invocation.current().password_arguments,
-                "--restore",
-                _word(output),
-            ]
-        )
+        cluster = ["-i", inventory or "k3s.yaml", *invocation.current().password_arguments]
+        plan = invocation.join(["plan", *cluster, "--restore", _word(output)])
         return "\n".join([*steps, f"  {invocation.subcommand(plan)}"])
     if made.database.is_kubernetes:
         steps.append(f"Talos has its own steps, in {DISTRIBUTIONS_GUIDE}.")
     if bump:
-        steps.append("Kubernetes needs a revision bump, which the tools of etcd 3.4.27, 3.5.10 and later can make.")
+        steps.append(
+            "Clients need a revision bump. If your tools are older than etcd 3.4.27 or 3.5.10, "
+            "repeat the salvage with `--bump`."
+        )
     steps.append(
         "Stop every old member. Restore on each host, and add its `--name`, `--initial-cluster` and "
         "`--initial-advertise-peer-urls`:"
@@ -249,14 +242,14 @@ def _advise_restore(output: Path, made: Rebuilt, bump: int) -> str:
 
 
 def _report(args: argparse.Namespace, made: Rebuilt, etcd_version: str, highest: int, notes: Sequence[str]) -> None:
-    from requorum.audit.stdout import show
     from requorum.common.text import plural, visible
-    from requorum.etcd.bump import MARGIN, Bump
+    from requorum.etcd.bump import Bump, choose_amount
     from requorum.offline.salvage.last_resort import summarize
     from requorum.plugin.output.layout import labelled
 
     chosen, result = made.chosen, made.database
-    bump = MARGIN + highest - result.revision if result.is_kubernetes and not made.bump else 0
+    # `snapshot restore` adds the amount to the revision of the last record.
+    bump = 0 if made.bump else choose_amount(result.last_record, highest, datetime.now(timezone.utc))
     message = f"{args.output} has {plural(result.key_count, 'key')} at revision {result.revision}."
     base, warnings = chosen.base.label if chosen.base else "", [*notes, *chosen.notes]
     rescued, listing = summarize(chosen.rescue) if chosen.rescue else None, args.document["uncertain_file"]

@@ -10,10 +10,12 @@ import sys
 import time
 from pathlib import Path
 
+from requorum.audit.stdout import show
 from requorum.cli.cluster import load_cluster, location_argument
 from requorum.cli.json_output import Document, add_option
 from requorum.cli.parser import USAGE_ERROR, Parser, identities_of, path_argument
 from requorum.common import invocation
+from requorum.common.parsing.backup_names import MANIFEST
 from requorum.common.parsing.location import Location
 
 SUMMARY = "check that a run, a backup or a snapshot is intact"
@@ -54,11 +56,12 @@ def run(args: argparse.Namespace) -> int:
     from requorum.audit.integrity.verify import NotARunError, Status, is_backup, verify
     from requorum.audit.integrity.verify_text import describe_verification, rows_of
     from requorum.audit.progress_display import ProgressDisplay
-    from requorum.audit.stdout import show
 
     if not isinstance(args.directory, Path) or is_backup(args.directory):
         return _verify_data(args, "backup")
     if os.path.exists(args.directory) and not os.path.isdir(args.directory):
+        if _is_evidence(args.directory):
+            return _refuse_single_file(args.directory)
         return _verify_data(args, "snapshot")
     if not os.path.exists(args.directory / "journal.jsonl") and any(
         os.path.exists(args.directory / name) for name in ("member", "snap", "wal", "db")
@@ -92,11 +95,26 @@ def run(args: argparse.Namespace) -> int:
     return verification.status
 
 
+def _is_evidence(file: Path) -> bool:
+    """Return whether a file is named like one of those in a run's directory. No snapshot is."""
+    return file.suffix in (".html", ".json", ".jsonl", ".sig", ".txt", ".yaml") and file.name != MANIFEST
+
+
+def _refuse_single_file(file: Path) -> int:
+    from requorum.audit.integrity.verify import Status
+
+    runs = [parent for parent in file.absolute().parents[:2] if os.path.exists(parent / "journal.jsonl")]
+    verify = invocation.subcommand(shlex.join(["verify", str(runs[0]) if runs else "DIRECTORY"]))
+    sys.stderr.write(
+        f"ERROR: {file} cannot be verified alone. A run's seal covers its whole directory. Check that with:\n  {verify}\n"
+    )
+    return Status.UNUSABLE
+
+
 def _verify_data(args: argparse.Namespace, kind: str) -> int:
     from requorum.audit.integrity.verify import Finding
     from requorum.audit.integrity.verify_text import describe_rows
     from requorum.audit.progress_display import ProgressDisplay
-    from requorum.audit.stdout import show
     from requorum.hosts.procedures.backup.verification import verify_backup, verify_file
 
     if args.digest or args.allowed_signers:

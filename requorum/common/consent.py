@@ -36,8 +36,8 @@ class LossKind(Enum):
 
     OTHER_HISTORY = Needs("Writes that only another history on hosts has", flags_or_keys=_BOTH)
     # Released versions have not asked for `--accept-loss` here. The confirmation shows the loss.
-    OTHER_HISTORY_IN_STATEFULSET = Needs(
-        "Writes that only another history or a damaged member in a StatefulSet has", flags=_SURVIVOR, or_remembered=True
+    HISTORY_BY_NAME = Needs(
+        "Writes that only other data in a StatefulSet or a salvage has", flags=_SURVIVOR, or_remembered=True
     )
     UNRELATED_CLUSTER = Needs("A stopped, unrelated cluster that `--replace` does not name", flags=_ACCEPT_LOSS)
     NEWER_WAL = Needs("Writes of a member that has more data than the survivor", flags_or_keys=_BOTH)
@@ -66,8 +66,9 @@ class LossKind(Enum):
     SALVAGE_INSTEAD_OF_FORCE = Needs("The cluster, in favour of a salvage of data that cannot be forced", flags=_BOTH)
     REBUILD = Needs("Writes that a snapshot or a salvage lacks", flags_or_keys=_ACCEPT_LOSS)
     LOST_HOST = Needs("Whatever only a lost host has", flags_or_keys=("lost",))
-    AUTHENTICATION = Needs("Authentication, if a rescue cannot find its settings", flags=("accept_no_auth",))
+    AUTHENTICATION = Needs("Authentication, if the restored data lacks it", flags=("accept_no_auth",))
     FAILOVER = Needs("Transactions that the node which Patroni promotes may lack", flags=("accept_failover",))
+    LEASES = Needs("Leases that expire while a member is defragmented", flags=("accept_pause",))
     DIFFERENCE = Needs("Keys in which the survivor differs from its backup", flags=("differences",))
 
 
@@ -102,11 +103,16 @@ class Consent:
         """Whether the flag or the key accepts a loss at all. This allows nothing: it is for listing what was discarded."""
         return self._flags_and_keys.accept_loss
 
+    @property
+    def survivor(self) -> str:
+        """The name that the flag or the key gives; empty if there is none. This allows no loss by itself."""
+        return self._flags_and_keys.survivor
+
     def survivor_for(self, kind: LossKind) -> str:
         """Return the survivor that the operator has named, provided that they consent to this loss; otherwise ""."""
         if not self.allows(kind):
             return ""
-        return self._flags_and_keys.survivor
+        return self.survivor
 
     def is_lost(self, name: str) -> bool:
         """Return whether the operator has declared this host, pod or member lost."""

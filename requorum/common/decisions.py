@@ -39,6 +39,7 @@ class Decisions:
     differences: tuple[str, ...] = ()
     fence: bool = False
     accept_no_auth: bool = False
+    accept_pause: bool = False
 
     @classmethod
     def parse(cls, flags: Iterable[str]) -> Decisions:

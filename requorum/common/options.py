@@ -6,6 +6,7 @@ To add an option, add it to the table below, and add a field of the same name to
 
 from __future__ import annotations
 
+from collections.abc import Collection
 from dataclasses import dataclass
 from typing import Any
 
@@ -146,6 +147,7 @@ _TABLE = (
     ),
     _source("rescue", "", "read lost keys from the database's pages"),
     _source("undelete", "PREFIX", "bring back the deleted keys with this prefix", is_repeatable=True),
+    Option("undelete-key", "KEY", "bring back exactly this key", "", "plan recover abort", is_repeatable=True),
     _source("undelete-namespace", "NAME", "bring back this Kubernetes namespace", is_repeatable=True),
     _source("from-revision", "N", "take those keys from revision N", is_repeatable=True),
     _source("from-backup", "BACKUP", "take those keys from this snapshot or backup", is_repeatable=True),
@@ -156,7 +158,8 @@ _TABLE = (
     _decision("survivor", "HOST", "keep this host's data"),
     _decision("accept-loss", "", "give up writes that the survivor or snapshot lacks"),
     _decision("accept-failover", "", "let Patroni promote a node that may lack data"),
-    _decision("accept-no-auth", "", "let a rescue turn authentication off"),
+    _decision("accept-no-auth", "", "let restored data turn authentication off"),
+    _decision("accept-pause", "", "defragment even if that may outlast a lease or a probe"),
     _decision("accept-difference", "KIND", "continue after this comparison of keys has failed"),
     _decision("fence", "", "if refused, still fence emptied and removed members", listed="plan recover abort"),
     _decision("replace", "HOST", "replace this host's member; may be repeated"),
@@ -179,3 +182,24 @@ _TABLE = (
 OPTIONS = {option.name: option for option in _TABLE}
 """Every option by name, in the order of the help."""
 DECISIONS = tuple(option for option in _TABLE if option.is_decision)
+
+UNDELETE_OPTIONS = ("undelete", "undelete-key", "undelete-namespace", "from-revision", "from-backup")
+_RESTORES = ("restore", "to-revision", "rescue")
+EXCLUDED = {
+    "replace": _RESTORES,
+    "quota": _RESTORES,
+    "undelete": (*_RESTORES, "replace", "quota", "survivor", "fence"),
+    "renew-certificates": (*_RESTORES, "replace", "survivor", *UNDELETE_OPTIONS),
+    "defragment": (
+        *_RESTORES,
+        "renew-certificates",
+        *UNDELETE_OPTIONS,
+        *(option.name for option in DECISIONS if option.name != "accept-pause"),
+    ),
+}
+"""The options that cannot be combined with each of these."""
+
+
+def has_conflict(names: Collection[str]) -> bool:
+    """Return whether one of these options excludes another."""
+    return any(other in names for name in names for other in EXCLUDED.get(name, ()))

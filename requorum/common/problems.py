@@ -22,7 +22,7 @@ ETCD_GUIDE = (
 """Completes a sentence that begins with "Follow"."""
 BUG_REPORT = (
     "Send the output of `requorum --version`, the command with its output, and the run's report.html and journal.jsonl. "
-    "Look through them first. The run directory can hold secrets: never send its backup/, which has data and private keys."
+    "Look through them first. Never send a backup or a run's fetched copies, which have data and private keys."
 )
 
 _BULLET = "- "

@@ -9,13 +9,13 @@ from dataclasses import dataclass
 from pathlib import PurePath
 
 from requorum.common.decisions import UNDECIDED, Decisions
-from requorum.common.options import FORKS, MODES, OPTIONS
+from requorum.common.options import FORKS, MODES, OPTIONS, UNDELETE_OPTIONS
+from requorum.common.parsing.utf8 import printable
 
 COMMAND = ("requorum",)
 MODULE = ("python", "-m", "requorum")
 KEY_FILE = "KEY_FILE"
 """What a command has in place of a private key's path that is not known."""
-UNDELETE_OPTIONS = ("undelete", "undelete-namespace", "from-revision", "from-backup")
 
 
 @dataclass(frozen=True, slots=True)
@@ -26,11 +26,12 @@ class UndeleteRequest:
     namespaces: tuple[str, ...] = ()
     revision: int = 0
     backup: str = ""
+    keys: tuple[str, ...] = ()
 
     @property
     def arguments(self) -> list[str]:
         """The words of the command line."""
-        values = self.prefixes, self.namespaces, [str(self.revision or "")], [self.backup]
+        values = self.prefixes, self.keys, self.namespaces, [str(self.revision or "")], [self.backup]
         pairs = (
             (f"--{name}", word) for name, given in zip(UNDELETE_OPTIONS, values, strict=True) for word in given if word
         )
@@ -38,9 +39,10 @@ class UndeleteRequest:
 
     @property
     def subject(self) -> str:
-        """The prefixes and namespaces, for a sentence."""
+        """The prefixes, keys and namespaces, for a sentence."""
         prefixes = (f"the prefix {quote_key(prefix.encode(errors='surrogateescape'))}" for prefix in self.prefixes)
-        return ", ".join((*prefixes, *(f"the namespace {name}" for name in self.namespaces)))
+        keys = (f"the key {quote_key(key.encode(errors='surrogateescape'))}" for key in self.keys)
+        return ", ".join((*prefixes, *keys, *(f"the namespace {name}" for name in self.namespaces)))
 
     @property
     def origin(self) -> str:
@@ -77,6 +79,18 @@ class Request:
     allow_untested_version: bool = False
     typed: tuple[str, ...] = ()
     """The command line of `requorum`, which begins with `COMMAND` or `MODULE`. Empty if the operator typed `pytest`."""
+
+    @property
+    def source(self) -> tuple[str, str]:
+        """The snapshot and the revision from which the cluster is to be rebuilt. Both are empty in a plain recovery."""
+        return self.restore, self.to_revision
+
+    @property
+    def option_names(self) -> set[str]:
+        """The names of the options that say what is to be done. Any undelete counts as `undelete`."""
+        work = ("restore", "to-revision", "undelete", "renew-certificates", "defragment")
+        names = {name for name in work if getattr(self, OPTIONS[name].attribute)}
+        return names | {flag.split()[0].removeprefix("--") for flag in self.decisions.flags}
 
     @property
     def inherited_arguments(self) -> list[str]:
@@ -129,6 +143,4 @@ def identity_arguments(paths: Sequence[str | PurePath]) -> list[str]:
 def quote_key(key: bytes, limit: int = 200) -> str:
     """Return up to `limit` bytes of a key on one line and in quotes, with escapes for whatever cannot be printed."""
     text = key[:limit].replace(b"\\", b"\\\\").replace(b'"', b'\\"').decode(errors="backslashreplace")
-    if not text.isprintable():
-        text = "".join(character if character.isprintable() else ascii(character)[1:-1] for character in text)
-    return f'"{text}"{"..." if len(key) > limit else ""}'
+    return f'"{printable(text)}"{"..." if len(key) > limit else ""}'

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
+from requorum.common.text import abridge
+
 UNCERTAIN_KEYS = "uncertain-keys.txt"
 """The file in a run's directory that lists what a rescue is not sure of."""
 AUTH_UNKNOWN = (
@@ -38,10 +40,10 @@ class Rescued:
     def describe(self) -> tuple[str, ...]:
         """Return the figures as lines."""
         spans = [" to ".join(map(str, dict.fromkeys(span))) for span in self.missing[:5]]
-        more = f", and {self.missing_ranges - len(spans):,} more" * (self.missing_ranges > len(spans))
+        missing = ", ".join(abridge(spans, total=self.missing_ranges, grouped=True))
         auth = AUTH_UNKNOWN if self.auth == "unknown" else f"Authentication stays {self.auth}."
         return (
             f"Keys: {self.from_pages:,} from intact pages, {self.from_wal:,} from the WAL, {self.uncertain:,} uncertain.",
-            f"Revisions that may be missing: {', '.join(spans) or 'none known'}{more}.",
+            f"Revisions that may be missing: {missing or 'none known'}.",
             f"Leases: {self.leases:,}. Users: {self.users:,}. Roles: {self.roles:,}. {auth}",
         )

@@ -1,8 +1,9 @@
-"""Make text from hosts safe to display, so that it cannot move the cursor, hide text or reverse its direction."""
+"""Format text for display. Text from hosts must not move the cursor, hide text or reverse its direction."""
 
 from __future__ import annotations
 
 import re
+from collections.abc import Sequence
 from itertools import pairwise
 
 from requorum.common.parsing.urls import without_credentials
@@ -44,10 +45,15 @@ def shorten(text: str) -> tuple[str, int, str]:
     return text[:head], len(text) - DISPLAY_LIMIT, text[head - DISPLAY_LIMIT :]
 
 
+def truncate(text: str, limit: int) -> str:
+    """Return at most `limit` characters, of which the last is an ellipsis if any were left out."""
+    return text if len(text) <= limit else text[: limit - 1] + "…"
+
+
 def first_line(text: str, limit: int = 120) -> str:
     """Return the first line that is not blank, truncated to `limit` characters."""
     line = next((line.strip() for line in visible(text[: limit * 20]).splitlines() if line.strip()), "")
-    return line if len(line) <= limit else line[: limit - 1] + "…"
+    return truncate(line, limit)
 
 
 _TITLE = re.compile(r"^#: (.+)$", re.MULTILINE)
@@ -63,8 +69,7 @@ def command_title(command: str) -> str:
 
 def excerpt(text: str, limit: int = 600) -> str:
     """Return the start of a text, truncated to `limit` characters."""
-    start = visible(text[: limit * 20]).strip()
-    return start if len(start) <= limit else start[: limit - 1] + "…"
+    return truncate(visible(text[: limit * 20]).strip(), limit)
 
 
 _BYTES = re.compile(r"(?<![\w.,])(\d{4,18})(?: bytes\b|(?= free\b))")
@@ -73,6 +78,31 @@ _BYTES = re.compile(r"(?<![\w.,])(\d{4,18})(?: bytes\b|(?= free\b))")
 def plural(count: int, noun: str, *, grouped: bool = False) -> str:
     """Return ``1 key`` or ``2000 keys``. If the digits are `grouped`, return ``2,000 keys``."""
     return f"{count:{',' if grouped else ''}} {noun}{'' if count == 1 else 's'}"
+
+
+def and_more(count: int, *, grouped: bool = False) -> str:
+    """Return ``and 2000 more``. If the digits are `grouped`, return ``and 2,000 more``."""
+    return f"and {count:{',' if grouped else ''}} more"
+
+
+def abridge(items: Sequence[str], limit: int | None = None, *, total: int = 0, grouped: bool = False) -> list[str]:
+    """Return up to `limit` items, and one that counts any others. Give the `total` if `items` are only a sample."""
+    shown = list(items[:limit])
+    omitted = max(total, len(items)) - len(shown)
+    return [*shown, and_more(omitted, grouped=grouped)] if omitted else shown
+
+
+def name_some(items: Sequence[str], limit: int | None = None, *, total: int = 0, grouped: bool = False) -> str:
+    """Return the result of `abridge` in one line, such as ``a, b and 5 more``."""
+    shown = items[:limit]
+    others = abridge(items, limit, total=total, grouped=grouped)[len(shown) :]
+    return " ".join([", ".join(shown), *others])
+
+
+def align(rows: Sequence[Sequence[str]]) -> list[str]:
+    """Return the lines of a table."""
+    widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
+    return ["  ".join(map(str.ljust, row, widths)).rstrip() for row in rows]
 
 
 def size(count: float) -> str:

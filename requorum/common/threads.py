@@ -5,6 +5,7 @@ from __future__ import annotations
 import threading
 from collections.abc import Callable, Iterable
 from concurrent.futures import Future, ThreadPoolExecutor
+from contextvars import copy_context
 from typing import TypeVar
 
 T = TypeVar("T")
@@ -29,7 +30,8 @@ def map_concurrently(function: Callable[[Item], T], items: Iterable[Item]) -> li
     """Make all calls at once, and return their results in order. An error is raised after the others have ended."""
     listed = list(items)
     with ThreadPoolExecutor(max_workers=max(1, len(listed))) as pool:
-        return list(pool.map(function, listed))
+        futures = [pool.submit(copy_context().run, function, item) for item in listed]
+        return [future.result() for future in futures]
 
 
 def read_each(names: Iterable[str], read: Callable[[str], T]) -> dict[str, T]:

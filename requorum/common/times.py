@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from datetime import datetime, timezone
+from datetime import datetime, timedelta, timezone
 
 
 def parse_time(at: str) -> datetime:
@@ -10,15 +10,16 @@ def parse_time(at: str) -> datetime:
     return datetime.fromisoformat(at.replace("Z", "+00:00")).astimezone(timezone.utc)
 
 
-def journal_time(moment: datetime) -> str:
-    """Format a time as the journal stores it. Such times sort as text."""
+def journal_time(moment: datetime | float) -> str:
+    """Format a time, which may be a Unix time, as the journal stores it. Such times sort as text."""
+    if not isinstance(moment, datetime):
+        moment = datetime.fromtimestamp(moment, timezone.utc)
     return moment.astimezone(timezone.utc).isoformat(timespec="microseconds").replace("+00:00", "Z")
 
 
 def milliseconds(at: str) -> int:
     """Return the milliseconds since the Unix epoch, which Allure uses."""
-    since = parse_time(at) - datetime(1970, 1, 1, tzinfo=timezone.utc)
-    return (since.days * 86400 + since.seconds) * 1000 + since.microseconds // 1000
+    return (parse_time(at) - datetime(1970, 1, 1, tzinfo=timezone.utc)) // timedelta(milliseconds=1)
 
 
 def between(began: str, ended: str) -> float | None:

@@ -11,13 +11,17 @@ _PROGRAMS = ("etcd", "etcdctl", "systemd", "ssh", "sudo")
 class Lasting(str):
     """A manual task whose step cannot tell whether it is done. Every later run of the recovery then lists it."""
 
-    __slots__ = ()
+
+class AfterLoss(Lasting):
+    """A lasting task that applies only if writes are lost."""
+
+
+class WithoutBump(Lasting):
+    """A lasting task that applies only if revisions were used again, and no bump has followed."""
 
 
 class WorkLeft(str):
     """A remark in a run's answer that leaves the operator something to do, although etcd is healthy."""
-
-    __slots__ = ()
 
 
 class Routine(str):
@@ -26,7 +30,12 @@ class Routine(str):
     The brief output leaves it out. Any other line is shown, so a warning needs no mark.
     """
 
-    __slots__ = ()
+
+class Detailed(str):
+    """Advice of which the screen shows only `brief`. -v, the report and the entry of `code` have the rest."""
+
+    brief: str
+    code: str
 
 
 class LogAdvice(str):

@@ -22,6 +22,12 @@ def find_full_members(errors: tuple[str, ...]) -> set[int]:
     return set(map(int, member_ids))
 
 
+def describe_alarms(errors: tuple[str, ...]) -> str:
+    """Return a member's state for the members table, given the errors in its status; empty if they have no alarm."""
+    raised = [kind for kind in (CORRUPT, NOSPACE) if any(kind in error for error in errors)]
+    return f"refuses writes ({', '.join(raised)})" if raised else ""
+
+
 def has_room(size: int, quota: int) -> bool:
     """Return whether a database of this size leaves enough of its quota for new writes."""
     return size <= quota - min(_ROOM, quota // 4)

@@ -2,26 +2,31 @@
 
 A recovery can take the revision back. A client that has seen a higher one then misses events without an error. A bump
 raises the revision above any that a client has seen and marks it compacted, so that every client has to list again.
+
+Invariant: no revision is handed out twice. The data and the records of earlier bumps may be gone, so a bump goes to a
+revision that follows the time, and that grows faster than any cluster can write.
 """
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass
+from datetime import datetime, timezone
 from enum import Enum
 
 from requorum.common.problems import Problem
-from requorum.common.wording import Lasting
-from requorum.etcd.versions import capabilities
+from requorum.common.wording import WithoutBump
 
 MARGIN = 1_000_000_000
-"""How far the revision is raised above the highest known one. At 1,000 writes a second, this covers 11 days."""
+"""The least amount of a bump. No WAL entry records a bump, so it is recognized by this gap."""
 
-_KUBERNETES_CLIENTS = (
-    "the API servers, controller managers and schedulers, then every kubelet, kube-proxy, network plugin, operator "
-    "and controller"
-)
-_OTHER_CLIENTS = "every client that watches etcd or caches its keys by revision"
+REVISIONS_PER_SECOND = 100_000
+"""This keeps revisions below 10**14 until 2057. Lua clients, such as APISIX, print no more digits."""
+_EPOCH = datetime(2026, 1, 1, tzinfo=timezone.utc)
+_MAX_CLOCK_REVISION = 2**52
+"""JSON clients round numbers above 2**53. Not even a wrong clock may lead there."""
+
+_CLIENTS = "every client that watches etcd or caches its keys by revision"
 
 
 class Reason(str, Enum):
@@ -29,8 +34,7 @@ class Reason(str, Enum):
 
     NOTHING_LOST = "nothing-lost"
     DISABLED = "disabled"
-    NOT_KUBERNETES = "not-kubernetes"
-    OLD_TOOLS = "old-tools"
+    NOT_APPROVED = "not-approved"
     V2_DATA = "v2-data"
     DATA_DIRECTORY = "data-directory"
     SECOND_CLUSTER = "second-cluster"
@@ -47,7 +51,6 @@ class Bump:
     """None if the revision is bumped."""
     explanation: str = ""
     """The reason, as a sentence."""
-    is_kubernetes: bool = False
     problems: tuple[Problem, ...] = ()
     """Why `bump_revision: true` cannot be honoured. The recovery must then be refused."""
 
@@ -56,7 +59,7 @@ class Bump:
         """The clients that may miss events until they are restarted, as a noun phrase; empty if there are none."""
         if self.amount or self.reason is Reason.NOTHING_LOST:
             return ""
-        return _KUBERNETES_CLIENTS if self.is_kubernetes else _OTHER_CLIENTS
+        return _CLIENTS
 
     @property
     def announcement(self) -> str:
@@ -78,7 +81,7 @@ class Bump:
         """What the operator has to do for lack of a bump; empty if there is nothing."""
         if not self.clients_to_restart:
             return ""
-        return Lasting(
+        return WithoutBump(
             f"Restart {self.clients_to_restart}. Clients that saw a higher revision miss events silently.\n"
             f"The revision was not bumped. {self.explanation}"
         )
@@ -89,14 +92,47 @@ def restore_flags(amount: int) -> tuple[str, ...]:
     return ("--bump-revision", str(amount), "--mark-compacted") if amount else ()
 
 
+def revision_by_clock(now: datetime) -> int:
+    """Return the revision that no cluster can have passed by this time, unless it was bumped in the last hours."""
+    seconds = max(0, int((now - _EPOCH).total_seconds()))
+    return min(seconds * REVISIONS_PER_SECOND, _MAX_CLOCK_REVISION)
+
+
+def choose_amount(revision: int, highest: int, now: datetime) -> int:
+    """Return how far to raise the revision of some data. For the same data, a later time gives a higher result.
+
+    The new revision is a multiple of `REVISIONS_PER_SECOND` above `highest`. See `find_unbumped`.
+
+    Args:
+        revision: The data's revision.
+        highest: The highest revision that the cluster is known to have reached.
+        now: The time on the control node.
+    """
+    highest = max(revision, highest)
+    clock = revision_by_clock(now)
+    # Data that was bumped recently needs more than the clock gives. The midpoint still grows with the time.
+    target = max(clock, (clock + revision) // 2 + MARGIN)
+    if clock < revision or target <= highest:
+        target = highest + MARGIN  # The clock is behind, so only the known revisions count.
+    target += (highest - target) % REVISIONS_PER_SECOND
+    return target - revision
+
+
+def find_unbumped(revision: int, last_record: int) -> int:
+    """Return the `highest` from which `choose_amount` has led to this revision, or a lower revision.
+
+    `last_record` is the revision of the data's newest record. It is too low if the last writes were deletions.
+    """
+    return last_record + (revision - last_record) % REVISIONS_PER_SECOND
+
+
 def decide_bump(
     wanted: bool | None,
+    amount: int,
     *,
-    is_kubernetes: bool,
-    tools: Mapping[str, str],
-    may_have_lost_writes: bool = True,
+    is_lossless: bool,
+    is_approved: bool | None = None,
     loses_v2: bool = False,
-    behind: int = 0,
     obstacles: Sequence[Problem] = (),
     absent_quorum: Sequence[str] = (),
 ) -> Bump:
@@ -104,33 +140,26 @@ def decide_bump(
 
     Args:
         wanted: The inventory's `etcd.bump_revision`; None for `auto`.
-        is_kubernetes: The data belongs to Kubernetes.
-        tools: The version of the program that runs `snapshot restore`, by host. It is empty where it is unknown.
-            A bump that edits the database needs no such program.
-        may_have_lost_writes: A client may have seen a revision that the recovered data lacks. True for every restore.
+        amount: The result of `choose_amount`, or the amount that an earlier run of the recovery has recorded.
+        is_lossless: The run's data loss is "None".
+        is_approved: Whether the approved plan has a bump; None without a plan. `auto` does what was approved.
         loses_v2: The bump itself would lose v2 data. False for a restore, which loses it with or without a bump.
-        behind: How far the recovered data is behind the highest revision that any member is known to have reached.
-            It is added to the amount, because that member may have been bumped before.
-        obstacles: Why the data directory cannot take a bumped copy next to the present data.
+        obstacles: Why the host cannot make a bumped copy next to the present data.
         absent_quorum: The unreached hosts that could form the old quorum, if the bump itself would make new IDs.
     """
 
     def skipped(reason: Reason, explanation: str, problems: tuple[Problem, ...] = ()) -> Bump:
-        return Bump(0, reason, explanation, is_kubernetes, problems if wanted else ())
+        return Bump(0, reason, explanation, problems if wanted else ())
 
-    if not wanted and not may_have_lost_writes:
+    if not wanted and is_lossless and not is_approved:
         return skipped(Reason.NOTHING_LOST, "No acknowledged write is lost.")
     if wanted is False:
         return skipped(Reason.DISABLED, "The inventory sets `bump_revision: false`.")
-    if wanted is None and not is_kubernetes:
-        return skipped(Reason.NOT_KUBERNETES, "The data does not belong to Kubernetes.")
+    if not wanted and is_approved is False:
+        return skipped(Reason.NOT_APPROVED, "The approved plan has no bump.")
     if loses_v2:
         explanation = "On this host a bump has to restore a snapshot, which would lose the v2 data."
         return skipped(Reason.V2_DATA, explanation, (_refusal("", explanation, ""),))
-    if old := {host: version for host, version in tools.items() if not capabilities(version).bumps_revision}:
-        upgrade = "Install newer etcd tools on the host, and set `bin_dir` to their directory.\nOtherwise: "
-        problems = tuple(_refusal(host, _describe_old_tools(version), upgrade) for host, version in old.items())
-        return skipped(Reason.OLD_TOOLS, _describe_old_tools(next(iter(old.values()))), problems)
     if obstacles:
         problems = tuple(
             _refusal(obstacle.host, obstacle.summary, f"{obstacle.remedy}\nOtherwise: ") for obstacle in obstacles
@@ -140,11 +169,7 @@ def decide_bump(
         away = ", ".join(absent_quorum)
         explanation = f"On this host a bump makes new IDs, so {away} would form a second cluster if they returned."
         return skipped(Reason.SECOND_CLUSTER, explanation)
-    return Bump(MARGIN + max(0, behind), is_kubernetes=is_kubernetes)
-
-
-def _describe_old_tools(version: str) -> str:
-    return f"A bump needs the tools of etcd 3.4.27, 3.5.10 or later; found {version or 'none, or an unknown version'}."
+    return Bump(amount)
 
 
 def _refusal(host: str, explanation: str, first_choice: str) -> Problem:

@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from dataclasses import dataclass
 
 from requorum.etcd.identity import initial_cluster_id, initial_member_id
-from requorum.etcd.snapshot import Replayed
+from requorum.etcd.snapshot import Replayed, Snapshot
+from requorum.etcd.storage.ancestry import is_bumped
+from requorum.etcd.versions import capabilities
 
 
 @dataclass(frozen=True, slots=True)
@@ -34,6 +37,8 @@ class Restore:
     """The other hosts of the inventory. They may come back with the old cluster's data."""
     replayed: Replayed | None = None
     """Set if the snapshot was made from a base and a WAL. A resumed run takes it from the hosts."""
+    edits_database: bool | None = None
+    """The bump is written into the restored database, instead of being left to `snapshot restore`."""
 
     @property
     def hosts(self) -> tuple[str, ...]:
@@ -55,3 +60,10 @@ class Restore:
     def member_on(self, host: str) -> RestoredMember:
         """Return a host's member. Raises KeyError if the host is not restored."""
         return {member.host: member for member in self.members}[host]
+
+
+def can_bump_on_restore(snapshot: Snapshot, tool_versions: Iterable[str]) -> bool:
+    """Return whether `snapshot restore` can bump on every member. With two methods, their hashes would differ."""
+    if is_bumped(snapshot.revision, snapshot.last_record):
+        return False  # It would add the amount to the last record's revision, and so undo an earlier bump.
+    return all(capabilities(version).bumps_revision for version in tool_versions)

@@ -120,6 +120,8 @@ class Snapshot:
     """Set if Requorum makes the snapshot from a base and a WAL."""
     highest_revision: int = 0
     """The highest revision that clients may have seen, according to the files that were read for a replay."""
+    has_later_auth: bool = False
+    """Those files, or a serving member, show that authentication was enabled later than this snapshot."""
     later_wal: str = ""
     """A WAL with later writes, which a plain restore drops."""
     alternative: str = ""

@@ -18,10 +18,10 @@ from requorum.etcd.versions import capabilities, release_of
 V2_CONTENT = r'"Path":"/(1|2/[^/"]+)/[^_]'
 """Matches a v2 key, user or role in a Raft snapshot. etcd's own check overlooks hidden keys, which begin with `_`."""
 
-_REPAIR_MEMBERS = "Before you upgrade to 3.6, run every member on 3.5.26 or a later 3.5, which repairs this."
+_REPAIR_MEMBERS = "Before you upgrade to 3.6, run every member on 3.5.32 or a later 3.5, which repairs this."
 _REMOVE_V2 = (
-    "Before you upgrade to 3.6, migrate or delete the v2 keys and users, and disable the v2 API. Then restart each "
-    "member once with `--snapshot-count=1`. `etcdutl check v2store` of 3.5.32 or later verifies the result."
+    "Before you upgrade to 3.6, migrate or delete the v2 keys, users and roles, and disable the v2 API. Then restart "
+    "each member once with `--snapshot-count=1`. `etcdutl check v2store` of 3.5.32 or later verifies the result."
 )
 
 

@@ -23,16 +23,15 @@ from requorum.hosts.recovery import locks, waits
 from requorum.hosts.recovery.fixtures.cluster import Cluster
 from requorum.hosts.recovery.host import Host
 from requorum.hosts.recovery.roles import Role
-from requorum.hosts.recovery.run import Run, new_run
+from requorum.hosts.recovery.run import Run
 from requorum.hosts.survey.comparisons.hashes import count_keys
 from requorum.inventory import Inventory
 from requorum.plugin.cluster import Console, ManagedCluster
-from requorum.plugin.output.confirm import EarlyResults
+from requorum.plugin.output.confirm import EarlyResults, check_version
 from requorum.plugin.output.layout import labelled
 from requorum.plugin.output.survey import reporting_progress
 from requorum.plugin.steps.definition import SiteRoles, Step
 from requorum.plugin.steps.failure import Failure
-from requorum.plugin.untested_version import check_version
 from requorum.run.description import Descriptions
 from requorum.run.diagnosis import Diagnosis
 from requorum.run.performance.procedure import describe_defragmentation
@@ -46,20 +45,14 @@ class HostCluster(ManagedCluster[Run]):
     host_type = Host
     site_roles = SiteRoles(
         by_name=Role.__members__,
-        by_fixture={
-            "etcd": Role.REACHED,
-            "former": Role.REACHED,
-            "host": Role.INVENTORY,
-            "target": Role.INVENTORY,
-            "client": Role.INVENTORY,
-        },
+        by_fixture={"host": Role.INVENTORY, "target": Role.INVENTORY},
         default=Role.CONTROL_NODE,
     )
 
     @classmethod
     def create_run(cls, mode: Mode, request: Request, inventory: Inventory, reports: Path) -> Run:
         platforms = platforms_for(inventory, is_undelete=bool(request.undelete))
-        return new_run(mode, inventory, reports, invocation.typed(), platforms)
+        return Run.create(mode, inventory, reports, invocation.typed(), platforms=platforms)
 
     def examine(self, console: Console, *, may_change: bool) -> None:
         waits.recall_waits(self.run)

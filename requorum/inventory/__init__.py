@@ -21,7 +21,6 @@ from requorum.inventory.model import (
     Etcd,
     EtcdAuth,
     EtcdHost,
-    HostGroup,
     Inventory,
     PlainHost,
     Runtime,
@@ -32,25 +31,6 @@ from requorum.inventory.problem import InventoryError, InventoryProblem
 from requorum.inventory.resolve import find_duplicates
 from requorum.inventory.schema import read_inventory
 from requorum.inventory.this_machine import find_misplaced
-
-__all__ = [
-    "MAX_HOSTS",
-    "Backup",
-    "Etcd",
-    "EtcdAuth",
-    "EtcdHost",
-    "HostGroup",
-    "Inventory",
-    "InventoryError",
-    "InventoryProblem",
-    "PlainHost",
-    "Runtime",
-    "Ssh",
-    "find_duplicates",
-    "find_misplaced",
-    "load",
-    "match_host_name",
-]
 
 
 def load(path: Path, data: bytes | None = None) -> Inventory:

@@ -1,12 +1,12 @@
-"""Render an inventory's etcd hosts with further fields, as YAML to paste from a terminal.
+"""Advise on edits of an inventory's etcd hosts: which entries to remove, or YAML to paste from a terminal.
 
-Invariant: the block has every host. A terminal indents it, and YAML accepts that only if no sibling is left behind.
+Invariant: a block of YAML has every host. A terminal indents it, and YAML accepts that only if no sibling is left behind.
 """
 
 from __future__ import annotations
 
 import textwrap
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 
 import yaml
 
@@ -19,6 +19,17 @@ from requorum.inventory.problem import Problems
 from requorum.inventory.value import Value
 
 _NO_WRAPPING = 1 << 20
+
+
+def advise_retirement(inventory: Inventory, names: Collection[str]) -> str:
+    """Return how to finish without these hosts, which must have no member any more; empty if there are none."""
+    entries = [f"{host.name} (line {host.line})" for host in inventory.etcd.hosts if host.name in names]
+    if not entries:
+        return ""
+    return (
+        "If a host is retired, keep etcd off there, remove its entry from the inventory, and run `recover`. "
+        f"In {inventory.path.name}, see {', '.join(entries)}."
+    )
 
 
 def advise_hosts_block(inventory: Inventory, additions: Mapping[str, Launching]) -> str:

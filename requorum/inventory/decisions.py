@@ -8,6 +8,7 @@ from collections.abc import Collection, Iterable, Iterator
 from dataclasses import replace
 
 from requorum.common.decisions import Decisions
+from requorum.common.text import name_some
 from requorum.inventory.model import Inventory, match_host_name
 from requorum.inventory.problem import quoted
 
@@ -44,9 +45,9 @@ def resolve_decisions(inventory: Inventory, typed: Decisions, members: Collectio
     )
     if faults:
         names = inventory.host_names
-        faults.append(f"The etcd hosts are: {', '.join(names[:_MAX_LISTED])}{', …' * (len(names) > _MAX_LISTED)}")
+        faults.append(f"The etcd hosts are: {name_some(names, _MAX_LISTED)}")
         if members:
-            faults.append(f"`--lost` also takes these members: {', '.join(sorted(members)[:_MAX_LISTED])}")
+            faults.append(f"`--lost` also takes these members: {name_some(sorted(members), _MAX_LISTED)}")
     if faults := faults or list(_contradictions(inventory, resolved)):
         raise DecisionError("\n".join(faults))
     return resolved

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import codecs
 import re
 import shlex
 import stat
@@ -19,6 +18,7 @@ from requorum.common.parsing.bounded_yaml import (
     check_limits,
     without_tabs,
 )
+from requorum.common.parsing.text_file import NotTextError, decode_text
 from requorum.common.parsing.utf8 import printable
 from requorum.inventory import hints
 from requorum.inventory.host_list import MAX_HOSTS
@@ -35,16 +35,6 @@ _ANSIBLE_TEXT = re.compile(r"^(\[[\w.-]+(:(children|vars))?\] *(#.*)?$|[^\s#]+ +
 _OWN_TEXT = re.compile(r"^cluster *:", re.MULTILINE | re.IGNORECASE)
 _EXAMPLE = f"run `requorum init`, or start from {bundle.shown('inventories/external.yaml')}"
 
-_PLACEHOLDER = "\ufffd"
-"""Stands for a character that YAML forbids. That is harmless in a comment, and an error anywhere else."""
-
-_MARKS = (
-    (codecs.BOM_UTF32_LE, "utf-32"),
-    (codecs.BOM_UTF32_BE, "utf-32"),
-    (codecs.BOM_UTF16_LE, "utf-16"),
-    (codecs.BOM_UTF16_BE, "utf-16"),
-)
-_FORBIDDEN = re.compile("[\x00-\x08\x0b\x0c\x0e-\x1f\x7f-\x84\x86-\x9f\ud800-\udfff\ufffe\uffff]")
 _TABS_BEFORE_NOTHING = re.compile(r"^[ \t]+(?=#|$)", re.MULTILINE)
 
 
@@ -60,8 +50,8 @@ def read(path: Path) -> bytes:
                 path, "a regular file", "a pipe or a device", "save the inventory to a file and give its path"
             )
         if status.st_size > MAX_BYTES:
-            with path.open("rb") as file:
-                _refuse_ansible_text(path, _decode(file.read(MAX_BYTES)))
+            with path.open(encoding="utf-8", errors="replace") as file:
+                _refuse_ansible_text(path, file.read(MAX_BYTES))
             expected = f"at most {MAX_BYTES} bytes and {MAX_HOSTS:,} hosts"
             raise _file_error(path, expected, f"{status.st_size} bytes", "is this the right file?")
         return path.read_bytes()
@@ -81,15 +71,14 @@ def read(path: Path) -> bytes:
 
 def compose(path: Path, data: bytes) -> yaml.Node:
     """Return the YAML document in `data`. Raises InventoryError unless exactly one document has content."""
-    original = _decode(data)
-    if "\0" in original:
-        line = original.count("\n", 0, original.index("\0")) + 1
-        raise _file_error(path, "UTF-8 text", "binary data", "is this the right file?", line)
+    try:
+        original = decode_text(data)
+    except NotTextError as error:
+        raise _file_error(path, "UTF-8 text", error.fault, error.fix, error.line) from None
     try:
         roots = _documents(path, _for_yaml(original))
-    except InventoryError as error:
+    except InventoryError:
         _refuse_ansible_text(path, original)
-        _refuse_forbidden(path, original, error.problems[0].line, before="#")
         raise
     if not roots:
         raise _file_error(path, "an inventory", "no content" if original.strip() else "an empty file", _EXAMPLE)
@@ -100,11 +89,6 @@ def compose(path: Path, data: bytes) -> yaml.Node:
         _refuse_ansible_text(path, original)
     elif _has_ansible_groups(roots[0]):
         raise _ansible_error(path)
-    if _first_forbidden(original):
-        for node in _scalars(roots[0]):
-            if _PLACEHOLDER in node.value:
-                for line in range(node.start_mark.line, node.end_mark.line + 1):
-                    _refuse_forbidden(path, original, line + 1)
     return roots[0]
 
 
@@ -135,20 +119,6 @@ def _with_content(loader: yaml.SafeLoader) -> list[yaml.Node]:
         if root is not None and not root.tag.endswith(":null"):
             roots.append(root)
     return roots
-
-
-def _scalars(node: yaml.Node) -> list[yaml.Node]:
-    if isinstance(node, yaml.ScalarNode):
-        return [node]
-    children = [child for pair in node.value for child in pair] if isinstance(node, yaml.MappingNode) else node.value
-    return [scalar for child in children for scalar in _scalars(child)]
-
-
-def _refuse_forbidden(path: Path, text: str, line: int, before: str = "\n") -> None:
-    """Raise InventoryError if a line has a character that YAML forbids, ahead of any `before`."""
-    content = "".join(text.split("\n")[line - 1 : line]).partition(before)[0]
-    if fault := _first_forbidden(content):
-        raise _file_error(path, "UTF-8 text", *fault, line) from None
 
 
 def _refuse_ansible_text(path: Path, text: str) -> None:
@@ -251,30 +221,10 @@ def _file_error(path: Path, expected: str, found: str, fix: str, line: int = 1) 
     return InventoryError((InventoryProblem(path, line, _FILE_FIELD, expected, found, fix),))
 
 
-def _decode(data: bytes) -> str:
-    """Return the text with line feeds as line ends. A byte that is not UTF-8 becomes a lone surrogate."""
-    encoding = next((name for mark, name in _MARKS if data.startswith(mark)), "")
-    if not encoding and re.match(rb"(?:[^\0]\0){4}|(?:\0[^\0]){4}", data):
-        encoding = "utf-16-le" if data[0] else "utf-16-be"
-    text = data.decode(encoding, "replace") if encoding else data.decode("utf-8", "surrogateescape")
-    # Joined files have a byte order mark at the start of each part. DOS editors end a file with Ctrl-Z.
-    return re.sub("(?m)^\ufeff+", "", re.sub(r"\r\n?", "\n", text)).removesuffix("\x1a")
-
-
 def _for_yaml(text: str) -> str:
     """Return the text as the YAML parser needs it, with every character in its position.
 
     No-break spaces, which come from web pages, and tabs that do not indent become spaces.
     """
     spaced = _TABS_BEFORE_NOTHING.sub(lambda match: " " * len(match[0]), text.replace("\xa0", " "))
-    return _FORBIDDEN.sub(_PLACEHOLDER, without_tabs(spaced) if "\t" in spaced else spaced)
-
-
-def _first_forbidden(line: str) -> tuple[str, str] | None:
-    """Return a description of the first character in a line that YAML forbids, and the fix."""
-    match = _FORBIDDEN.search(line)
-    if match is None:
-        return None
-    if "\udc80" <= match[0] <= "\udcff":
-        return f"the byte 0x{ord(match[0]) - 0xDC00:02x}", "save the file as UTF-8"
-    return "a control character", "remove it (`cat -A` shows it)"
+    return without_tabs(spaced) if "\t" in spaced else spaced

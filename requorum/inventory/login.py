@@ -105,7 +105,7 @@ def _identity(value: Value, base_dir: Path) -> Path | None:
         fix = "convert it to OpenSSH format: `puttygen KEY.ppk -O private-openssh -o KEY`"
         value.reject(expected, fix, f"a PuTTY key, {where}")
     elif not _has_private_key(data):
-        value.reject(expected, fix, f"{where}, which contains no private key, or a damaged one")
+        value.reject(expected, fix, f"{where}, which contains no private key, or is damaged or not saved as UTF-8")
     else:
         return path
     return None
@@ -136,7 +136,7 @@ def _known_hosts(value: Value, base_dir: Path) -> Path | None:
         return None
     lines = [line for line in path.read_bytes().splitlines() if line.strip() and not line.lstrip().startswith(b"#")]
     if lines and not any(map(_is_known_hosts_entry, lines)):
-        value.reject(expected, fix, f"{printable(str(path))}, which contains no host key")
+        value.reject(expected, fix, f"{printable(str(path))}, which contains no host key, or is not saved as UTF-8")
         return None
     return path
 

@@ -139,13 +139,6 @@ class Etcd:
 
 
 @dataclass(frozen=True, slots=True)
-class HostGroup:
-    """The masters that use this etcd cluster, or the nodes that are inspected only for Flannel, in file order."""
-
-    hosts: tuple[PlainHost, ...]
-
-
-@dataclass(frozen=True, slots=True)
 class Backup:
     directory: PurePosixPath = field(default_factory=lambda: PurePosixPath("/backup"))
     """A directory on every etcd host."""
@@ -158,7 +151,9 @@ class Backup:
     identities: tuple[Path, ...] = ()
     """The files with the private keys that decrypt backups. They come from `--identity`, never from the inventory."""
     encrypt_to: tuple[str, ...] = ()
-    """The public keys that `requorum backup` encrypts to."""
+    """The public keys to which backups, and the copies that a recovery fetches, are encrypted."""
+    allows_plain_upload: bool = False
+    """The inventory says `encrypt_to: none`, so a backup may go to S3 unencrypted."""
     to_fault: str = ""
     """Why no new backup may be stored at `to`; empty if one may. Earlier backups are still looked for there."""
 
@@ -173,11 +168,12 @@ class Inventory:
     """The SHA-256 of the file's bytes."""
     cluster: str
     etcd: Etcd
-    masters: HostGroup | None = None
+    masters: tuple[PlainHost, ...] = ()
     ansible_inventory: Path | None = None
     backup: Backup = field(default_factory=Backup)
     confirm: bool = True
-    nodes: HostGroup | None = None
+    nodes: tuple[PlainHost, ...] = ()
+    """The hosts that are inspected only for Flannel."""
     steps: tuple[Path, ...] = ()
     """The absolute directories with the site's own `runbook/` and `checks/`, in file order."""
     source: bytes = field(default=b"", repr=False, compare=False)
@@ -205,8 +201,7 @@ class Inventory:
     def client_hosts(self) -> tuple[Host, ...]:
         """The client-only hosts, which run no etcd: masters first, then nodes."""
         members = set(self.host_names)
-        separate = tuple(host for host in (self.masters.hosts if self.masters else ()) if host.name not in members)
-        return separate + (self.nodes.hosts if self.nodes else ())
+        return tuple(host for host in self.masters if host.name not in members) + self.nodes
 
     @property
     def client_host_names(self) -> tuple[str, ...]:
@@ -224,7 +219,7 @@ class Inventory:
 
     @property
     def master_names(self) -> tuple[str, ...]:
-        return tuple(host.name for host in self.masters.hosts) if self.masters else ()
+        return tuple(host.name for host in self.masters)
 
     def field_of(self, host: Host) -> str:
         """Return where a host is declared, such as `etcd.hosts[etcd-0]`."""

@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 import os
-import secrets
+import tempfile
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
+from requorum.common.files import ORDINARY, atomic_file
 from requorum.inventory import InventoryError, InventoryProblem, load
 from requorum.inventory.document import MAX_BYTES
 from requorum.inventory.init_errors import InitError
@@ -28,32 +29,21 @@ def require_creatable(path: Path) -> None:
     """Raise InitError if the file exists, or if its directory does not accept a new one."""
     if os.path.lexists(path):
         raise _exists_error(path)
-    with _staged(path, b""):
-        pass
+    with _explaining(path):
+        tempfile.TemporaryFile(dir=path.parent).close()
 
 
 def create(path: Path, text: str) -> None:
     """Create the file with its complete content, or not at all. Raises InitError."""
-    data = text.encode()
-    with _staged(path, data) as staged:
-        try:
-            os.link(staged, path)  # unlike a rename, this fails if anything is there, even a dangling symlink
-        except FileExistsError:
-            raise
-        except OSError:  # the file system has no hard links
-            _write_new(path, data)
+    with _explaining(path), atomic_file(path, mode=ORDINARY, replace=False) as file:
+        file.write(text.encode())
 
 
 @contextmanager
-def _staged(path: Path, data: bytes) -> Iterator[Path]:
-    """Yield a temporary file with this content next to `path`. Any OSError is raised as InitError."""
-    staged = path.parent / f".requorum-{secrets.token_hex(8)}.part"
+def _explaining(path: Path) -> Iterator[None]:
+    """Raise any OSError as InitError."""
     try:
-        _write_new(staged, data)
-        try:
-            yield staged
-        finally:
-            staged.unlink()
+        yield
     except FileExistsError:
         raise _exists_error(path) from None
     except FileNotFoundError:
@@ -64,18 +54,6 @@ def _staged(path: Path, data: bytes) -> Iterator[Path]:
         raise InitError(
             f"{path} cannot be created: {error.strerror or error}.", "Choose another file with -o FILE."
         ) from None
-
-
-def _write_new(path: Path, data: bytes) -> None:
-    file = path.open("xb")
-    try:
-        with file:
-            file.write(data)
-            file.flush()
-            os.fsync(file.fileno())
-    except BaseException:
-        path.unlink()
-        raise
 
 
 def _exists_error(path: Path) -> InitError:

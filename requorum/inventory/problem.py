@@ -9,6 +9,7 @@ from pathlib import Path
 
 from requorum.common.parsing.identity import AGE_SECRET
 from requorum.common.parsing.utf8 import printable
+from requorum.common.text import name_some, truncate
 from requorum.inventory.hints import ETCD_PASSWORD_FIX, PASSWORD_FIX
 
 _MAX_LENGTH = 80
@@ -30,8 +31,7 @@ def _without_secrets(text: str) -> str:
 
 def quoted(text: str) -> str:
     """Return the text quoted, shortened and escaped for a terminal, without any password in it."""
-    text = _without_secrets(text)
-    shortened = text if len(text) <= _MAX_LENGTH else text[: _MAX_LENGTH - 1] + "…"
+    shortened = truncate(_without_secrets(text), _MAX_LENGTH)
     return f"'{printable(shortened)}'"
 
 
@@ -43,9 +43,8 @@ def invisible_advice(text: str) -> str:
     invisible = [char for char in dict.fromkeys(text) if not char.isprintable() and char not in "\n\r\t"]
     if not invisible:
         return ""
-    listed = [f"U+{ord(char):04X} ({_name(char)})" for char in invisible[:_MAX_LISTED]]
-    listed += ["more"] * (len(invisible) > _MAX_LISTED)
-    return f"remove the invisible characters: {', '.join(listed)}; retyping the text is the safest way"
+    listed = [f"U+{ord(char):04X} ({_name(char)})" for char in invisible]
+    return f"remove the invisible characters: {name_some(listed, _MAX_LISTED)}; retyping the text is the safest way"
 
 
 def _name(char: str) -> str:

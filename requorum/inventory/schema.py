@@ -12,6 +12,7 @@ from typing import Literal, TypeVar, get_args
 import yaml
 
 from requorum.common.parsing.location import Location, describe_mistaken_remote, is_url, parse_location
+from requorum.common.text import name_some
 from requorum.inventory.address import address_fault, canonical_address, name_fault
 from requorum.inventory.hints import BACKUP_FIELDS, CLIENT_FIELDS, ETCD_FIELDS, HOST_FIELDS, TOP_FIELDS
 from requorum.inventory.host_list import (
@@ -30,7 +31,6 @@ from requorum.inventory.model import (
     Etcd,
     EtcdHost,
     Host,
-    HostGroup,
     Inventory,
     K3sInventory,
     PlainHost,
@@ -67,6 +67,9 @@ class _Declared(EtcdHost):
     value: Value
     given: frozenset[str]
     """The fields that are written at the host itself, without those merged from shared defaults."""
+
+    def as_plain(self) -> PlainHost:
+        return PlainHost(self.name, self.address, self.ssh, line=self.line, is_local=self.is_local)
 
 
 def read_inventory(path: Path, sha256: str, root: yaml.Node) -> Inventory:
@@ -300,7 +303,7 @@ def _find_host(value: Value, name: str, hosts: tuple[_Declared, ...], expected: 
     same = [host.name for host in hosts if host.address.lower() == name.lower()] or [
         host.name for host in hosts if host.name.lower().partition(".")[0] == label and not label.isdigit()
     ]
-    listed = ", ".join(quoted(host.name) for host in hosts[:_MAX_LISTED]) + ", …" * (len(hosts) > _MAX_LISTED)
+    listed = name_some([quoted(host.name) for host in hosts[:_MAX_LISTED]], total=len(hosts))
     fix = f"did you mean {quoted(same[0])}?" if len(same) == 1 else f"write a name from etcd.hosts: {listed}"
     value.reject(expected, fix, f"{quoted(name)}, which is not in etcd.hosts")
     return None
@@ -312,18 +315,18 @@ def _client_hosts(value: Value | None, login: Ssh, base_dir: Path) -> tuple[_Dec
     return _hosts((fields or {}).get("hosts"), CLIENT_FIELDS, login, base_dir)
 
 
-def _masters(value: Value | None, etcd: Etcd | None, login: Ssh, base_dir: Path) -> HostGroup | None:
+def _masters(value: Value | None, etcd: Etcd | None, login: Ssh, base_dir: Path) -> tuple[PlainHost, ...]:
     """Read `masters:`. A master that is also an etcd host takes its address and SSH settings from `etcd.hosts`."""
     declared = _client_hosts(value, login, base_dir)
-    if etcd is None or not declared:
-        return None
+    if etcd is None:
+        return ()
     members = {host.name.lower(): host for host in etcd.hosts}
     _check_distinct(tuple(host for host in declared if host.name.lower() not in members), etcd.hosts)
     masters: dict[str, PlainHost] = {}
     for host in declared:
         member = members.get(host.name.lower())
         if member is None:
-            masters[host.name] = PlainHost(host.name, host.address, host.ssh, line=host.line, is_local=host.is_local)
+            masters[host.name] = host.as_plain()
             continue
         if member.name in masters:
             twice = f"{quoted(host.name)} a second time; the first is in line {masters[member.name].line}"
@@ -340,18 +343,16 @@ def _masters(value: Value | None, etcd: Etcd | None, login: Ssh, base_dir: Path)
         masters[member.name] = PlainHost(
             member.name, member.address, member.ssh, line=host.line, is_local=member.is_local
         )
-    return HostGroup(tuple(masters.values()))
+    return tuple(masters.values())
 
 
 def _nodes(
-    value: Value | None, etcd: Etcd | None, masters: HostGroup | None, login: Ssh, base_dir: Path
-) -> HostGroup | None:
+    value: Value | None, etcd: Etcd | None, masters: tuple[PlainHost, ...], login: Ssh, base_dir: Path
+) -> tuple[PlainHost, ...]:
     """Read `nodes:`, the hosts that run neither etcd nor a master and are inspected only for Flannel."""
     declared = _client_hosts(value, login, base_dir)
-    if not declared:
-        return None
     members = {host.name: host for host in (etcd.hosts if etcd else ())}
-    known: dict[str, Host] = {h.name: h for h in (masters.hosts if masters else ())} | members
+    known: dict[str, Host] = {h.name: h for h in masters} | members
     for host in declared:
         if host.name in known:
             where = "etcd.hosts" if host.name in members else "masters.hosts"
@@ -359,9 +360,7 @@ def _nodes(
             fix = "remove it here: every host in the inventory is checked for Flannel"
             host.value.reject("a host that runs neither etcd nor a master", fix, clash)
     _check_distinct(tuple(host for host in declared if host.name not in known), tuple(known.values()))
-    return HostGroup(
-        tuple(PlainHost(host.name, host.address, host.ssh, line=host.line, is_local=host.is_local) for host in declared)
-    )
+    return tuple(host.as_plain() for host in declared)
 
 
 def _ansible(value: Value | None, base_dir: Path) -> Path | None:
@@ -416,7 +415,7 @@ def _check_destination(value: Value) -> str:
 
 def _recipients(value: Value) -> tuple[str, ...]:
     """Check only the form of the keys, so that a recovery needs no library for them. A wrong one may be a secret."""
-    expected, fix = "a public key that begins with age1 or ssh-", "write what `age-keygen -y KEY_FILE` prints"
+    expected, fix = "a public key that begins with age1 or ssh-", "write what `age-keygen -y KEY_FILE` prints, or none"
     if value.is_null:  # An empty template variable must not turn the encryption off.
         value.reject(expected, fix)
     keys = []
@@ -436,11 +435,20 @@ def read_backup_section(value: Value | None, base_dir: Path, known: tuple[str, .
     to = _destination(fields["to"], base_dir) if "to" in fields else None
     to_fault = _check_destination(fields["to"]) if to else ""
     max_age = _max_age(fields["max_age"]) if "max_age" in fields else None
-    encrypt_to = _recipients(fields["encrypt_to"]) if "encrypt_to" in fields else ()
+    allows_plain_upload = "encrypt_to" in fields and fields["encrypt_to"].word == "none"
+    encrypt_to = _recipients(fields["encrypt_to"]) if "encrypt_to" in fields and not allows_plain_upload else ()
+    backup = Backup(
+        fetch=fetch,
+        to=to,
+        max_age=max_age,
+        encrypt_to=encrypt_to,
+        allows_plain_upload=allows_plain_upload,
+        to_fault=to_fault,
+    )
     expected = "an absolute path on the hosts"
     text = fields["directory"].text(expected) if "directory" in fields else None
     if text is None:
-        return Backup(fetch=fetch, to=to, max_age=max_age, encrypt_to=encrypt_to, to_fault=to_fault)
+        return backup
     directory = PurePosixPath("/" + text.lstrip("/")) if text.startswith("/") else PurePosixPath(text)
     if not directory.is_absolute() or ".." in directory.parts or len(directory.parts) < 2:
         fix = "write a path such as /backup" + "; `~` and variables are not expanded on the hosts" * (text[0] in "~$")
@@ -462,7 +470,7 @@ def read_backup_section(value: Value | None, base_dir: Path, known: tuple[str, .
         fields["directory"].reject(
             f"a path of at most {_MAX_PATH_BYTES} bytes", "choose a shorter path, such as /backup"
         )
-    return Backup(directory, fetch, to, max_age, encrypt_to=encrypt_to, to_fault=to_fault)
+    return replace(backup, directory=directory)
 
 
 def service_name(name: str) -> str:

@@ -11,7 +11,7 @@ from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
 
-from requorum.inventory.process import run_detached
+from requorum.common.process import run_detached
 
 SYSTEM_CONFIG = Path("/etc/ssh/ssh_config")
 

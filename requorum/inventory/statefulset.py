@@ -140,21 +140,11 @@ def _read_target(section: Value) -> Target:
         required_field(section, fields, name, fix)
     settings = read_settings(fields.pop("settings", None), _OF_OTHER_PROGRAMS, is_strict=False)
     observed = _read_observed(fields.pop("observed", None))
-    texts = {name: value.text() or "" for name, value in fields.items()}
+    texts = dict.fromkeys(_HOW_TO_FIND, "") | {name: value.text() or "" for name, value in fields.items()}
     for name in ("namespace", "name"):
-        if texts.get(name) and not is_object_name(texts[name]):
+        if texts[name] and not is_object_name(texts[name]):
             fields[name].reject("the name of a Kubernetes object", "write it as `kubectl get` shows it")
-    return Target(
-        context=texts.get("context", ""),
-        namespace=texts.get("namespace", ""),
-        name=texts.get("name", ""),
-        server=texts.get("server", ""),
-        tools_image=texts.get("tools_image", ""),
-        settings=settings,
-        service_account=service_account,
-        observed=observed,
-        uid=texts.get("uid", ""),
-    )
+    return Target(**texts, settings=settings, observed=observed, service_account=service_account)
 
 
 def _read_observed(section: Value | None) -> Observed | None:

@@ -7,12 +7,14 @@ from dataclasses import replace
 from pathlib import Path
 from typing import NoReturn
 
-from requorum.audit.journal.records import DataState, HostSurveyed, MemberState, Mode, VerdictGiven
+from requorum.audit.journal.records import DataState, HostSurveyed, MemberState, Mode
 from requorum.audit.report import terms
 from requorum.common import invocation
 from requorum.common.request import Request
+from requorum.etcd.alarms import describe_alarms
 from requorum.inventory import Inventory
-from requorum.k3s.api import ServerHost
+from requorum.k3s.internal import ServerHost
+from requorum.k3s.missing_writes import take_servers_checkpoint
 from requorum.k3s.run import K3sRun
 from requorum.plugin.cluster import Console, ManagedCluster
 from requorum.plugin.options import usage_error
@@ -27,7 +29,6 @@ from requorum.run.diagnosis import Diagnosis
 from requorum.run.verdict import Verdict
 
 _RECORDED_STATES: dict[str, MemberState] = {
-    "serving": "serving",
     "not serving": "not-serving",
     "stopped": "stopped",
     "unreachable": "unreachable",
@@ -90,24 +91,13 @@ class K3sCluster(ManagedCluster[K3sRun]):
             run.examine()
         for name in run.inventory.host_names:
             cells = self._describe(name)
-            state = _RECORDED_STATES.get(cells["etcd"], "unknown")
+            server = run.survey.servers.get(name)
+            state = "serving" if server and server.is_serving else _RECORDED_STATES.get(cells["etcd"], "unknown")
             data = _RECORDED_DATA.get(cells["data"], "")
             run.journal.add(HostSurveyed(name, name in run.survey.servers, tuple(cells.items()), state, data=data))
-        diagnosis = run.current_diagnosis
-        verdict = VerdictGiven(
-            verdict=diagnosis.verdict.value,
-            proof=diagnosis.proof,
-            advice=diagnosis.advice,
-            survivor="",
-            loss=diagnosis.loss,
-            assessed_loss=diagnosis.possible_loss.assess(run.inventory.host_names),
-            hosts=run.inventory.host_names,
-            codes=tuple(dict.fromkeys(problem.code for problem in diagnosis.problems)),
-            decisions=run.inventory.decisions.flags,
-            never_written=diagnosis.never_written,
-            has_alarm=any(problem.code.startswith("alarm-") for problem in run.work.findings),
-        )
-        run.journal.add(verdict)
+        checkpoint = take_servers_checkpoint(run.began_at, run.survey, run.remotes) if run.mode == "checks" else None
+        has_alarm = any(problem.code.startswith("alarm-") for problem in run.work.findings)
+        run.journal.add(run.make_verdict_record(checkpoint, has_alarm=has_alarm))
 
     def _describe(self, name: str) -> dict[str, str]:
         """Return a server's cells in the members table. A dash stands for a value that was not read."""
@@ -118,7 +108,7 @@ class K3sCluster(ManagedCluster[K3sRun]):
         if server.api.error:
             etcd = "cannot ask"
         elif server.is_serving:
-            etcd = "serving"
+            etcd = describe_alarms(server.api.status.errors if server.api.status else ()) or "serving"
         elif server.is_running:
             etcd = "not serving"
         else:

@@ -10,7 +10,7 @@ from __future__ import annotations
 import posixpath
 import re
 import shlex
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 
 from requorum.common import invocation
@@ -33,6 +33,7 @@ _MOVED = ("db/etcd", "db/state.db", "db/state.db-wal", "db/state.db-shm", "tls",
 _COPIED = (*_MOVED, "db/snapshots", "token")
 _RESET_UNIT = "requorum-reset.service"
 _RESET_UNIT_FILE = f"/run/systemd/system/{_RESET_UNIT}"
+_RESET_SCRIPT = "/run/requorum-reset.sh"
 
 
 def format_block(host: str, commands: Iterable[str]) -> str:
@@ -67,6 +68,16 @@ def advise_on_quota(survey: Survey, quota: int) -> str:
             restart = f"systemctl restart {server.settings.unit}"
             advice.append(format_block(server.name, [*_configure(server, QUOTA, str(quota)), restart]))
     return lines(*advice)
+
+
+def advise_on_arguments(server: Server, values: Mapping[str, str]) -> str:
+    """Return how to change settings of a server's etcd."""
+    arguments = " and ".join(f"`{name}={value}`" for name, value in values.items())
+    return lines(
+        f"Set {arguments} under `etcd-arg` in {server.settings.config_file}, or wherever this server sets `etcd-arg`. "
+        "Then restart it, one server at a time:",
+        f"  systemctl restart {server.settings.unit}",
+    )
 
 
 def advise_stop(server: Server) -> str:
@@ -161,7 +172,7 @@ class Instructions:
                 "Stop every server, and make a snapshot from their files. Kubernetes's API is down until the restore.",
                 *salvage.remarks,
             )
-            blocks = [*self._guard_rejoining(), format_block(self._anchor.name, _stop(self._anchor))]
+            blocks = [*self._guard_rejoining(), advise_stop(self._anchor)]
         commands = [
             invocation.subcommand(invocation.join(["salvage", *salvage.arguments])),
             invocation.command("plan", restore=salvage.output, adding=self.inventory.decisions),
@@ -444,23 +455,25 @@ class Instructions:
 def _define_reset(server: Server, upload: str, log: str) -> list[str]:
     """Return the commands that write a temporary copy of the server's unit, which restores the uploaded snapshot.
 
-    That gives the reset every flag and variable of the service, and no secret has to be printed.
+    That gives the reset every flag and variable of the service, and no secret has to be printed. The copy hands the
+    service's command to a script of one line, which adds the reset's flags at the end, where they win.
     """
-    settings = server.settings
-    flags = [f"{flag}=" for flag in settings.emptied_flags]
+    unit = server.settings.unit
+    flags = [f"{flag}=" for flag in server.settings.emptied_flags]
     # If S3 is configured, k3s would look for the snapshot there.
     flags += ["--etcd-s3=false", "--cluster-reset", f"--cluster-reset-restore-path={upload}"]
-    # A shell goes in front of the service's command, and adds the flags at the end, where they win.
-    wrapper = f'/bin/sh -c \'exec "$$@" {" ".join(flags)} > "$$0" 2>&1\' "{log.replace("%", "%%")}"'
-    edits = [
-        f"s|^ *ExecStart *= *[-+!]*\\([^ ]\\)|ExecStart={_escape_replacement(wrapper)} \\1|",
-        f"/^ *Environment/s|%[Np]|{settings.unit.removesuffix('.service')}|g",
-    ]
+    script = f'exec "$@" {shlex.join(flags)} > {shlex.quote(log)} 2>&1'
+    # An empty ExecStart only clears the earlier ones, so it stays. A prefix such as `-` is dropped.
+    insert_script = rf"s|^ *ExecStart *= *[-+!]*\([^ ]\)|ExecStart=/bin/sh {_RESET_SCRIPT} \1|"
+    # These specifiers would otherwise stand for the name of the copy.
+    keep_name = f"/^ *Environment/s|%[Np]|{unit.removesuffix('.service')}|g"
+    edit = shlex.join(["sed", "-e", insert_script, "-e", keep_name])
     overrides = r"\n[Service]\nType=oneshot\nRestart=no\nTimeoutStartSec=0\n"
     return [
+        f"printf '%s\\n' {shlex.quote(script)} > {_RESET_SCRIPT}",
         f"install -m 600 /dev/null {_RESET_UNIT_FILE}",
-        f"systemctl cat {settings.unit} | sed {' '.join(f'-e {shlex.quote(edit)}' for edit in edits)} > {_RESET_UNIT_FILE}",
-        f"grep -q cluster-reset-restore-path {_RESET_UNIT_FILE}",
+        f"systemctl cat {unit} | {edit} > {_RESET_UNIT_FILE}",
+        f"grep -q {_RESET_SCRIPT} {_RESET_UNIT_FILE}",
         f"printf '{overrides}' >> {_RESET_UNIT_FILE}",
         "systemctl daemon-reload",
     ]
@@ -470,7 +483,7 @@ def _run_reset(log: str) -> list[str]:
     """Return the commands that run and remove that unit, and fail unless the restore has succeeded."""
     log = shlex.quote(log)
     # Ctrl-C or a lost terminal ends only systemctl, so the trap ends the reset.
-    cleanup = f"systemctl stop {_RESET_UNIT}; rm {_RESET_UNIT_FILE}; systemctl daemon-reload"
+    cleanup = f"systemctl stop {_RESET_UNIT}; rm {_RESET_UNIT_FILE} {_RESET_SCRIPT}; systemctl daemon-reload"
     return [
         f": > {log}",
         f"(trap '{cleanup}' EXIT; systemctl start {_RESET_UNIT} || true)",
@@ -529,9 +542,9 @@ def _edit_flag(server: Server, name: str, value: str) -> list[str]:
     """Return the commands that give a flag in the unit another value."""
     settings = server.settings
     prefix = f"{QUOTA}=" if name == QUOTA else ""
-    # The old value becomes a pattern for sed. An IPv6 address, for example, has brackets.
+    # The values become a pattern and a replacement for sed. An IPv6 address, for example, has brackets.
     old = re.sub(r"[][.*^$|\\]", r"\\\g<0>", prefix + settings.fixed_by_flag[name])
-    new = _escape_replacement(prefix + value)
+    new = re.sub(r"[|&\\]", r"\\\g<0>", prefix + value)
     return [
         shlex.join(["sed", "-i.bak", "--follow-symlinks", f"s|{old}|{new}|", settings.unit_file]),
         # sed succeeds even if it has replaced nothing.
@@ -540,28 +553,9 @@ def _edit_flag(server: Server, name: str, value: str) -> list[str]:
     ]
 
 
-def _escape_replacement(text: str) -> str:
-    """Return a text for the second part of sed's `s|||`."""
-    return re.sub(r"[|&\\]", r"\\\g<0>", text)
-
-
-def ask_gateway(server: Server, path: str, body: str, seconds: int = 10) -> str:
+def ask_gateway(server: Server, path: str, body: str, seconds: int = 10, output: str = "/dev/null") -> str:
     """Return a request to etcd's JSON gateway, which takes the place of etcdctl."""
     tls = f"{server.settings.server_dir}/tls/etcd"
     files = ["--cacert", f"{tls}/server-ca.crt", "--cert", f"{tls}/client.crt", "--key", f"{tls}/client.key"]
-    return shlex.join(
-        [
-            "curl",
-            "-fsS",
-            "-m",
-            str(seconds),
-            "--noproxy",
-            "*",
-            *files,
-            "-o",
-            "/dev/null",
-            "-d",
-            body,
-            f"{server.gateway}/v3/{path}",
-        ]
-    )
+    curl = ["curl", "-fsS", "-m", str(seconds), "--noproxy", "*", *files]
+    return shlex.join([*curl, "-o", output, "-d", body, f"{server.gateway}/v3/{path}"])

@@ -17,7 +17,7 @@ from requorum.common.problems import Problem
 from requorum.common.wording import command, lines
 from requorum.etcd.storage.backend import read_db
 from requorum.etcd.storage.errors import DataError
-from requorum.etcd.storage.keyless import find_lacking
+from requorum.etcd.survival.decision import is_ahead_of_all
 from requorum.inventory import Inventory
 from requorum.k3s.facts import ASIDE_PREFIX, Server, Survey, server_command, survey_servers
 from requorum.offline.backups.database_file import FileImage, has_checksum
@@ -55,16 +55,6 @@ class Copy:
     @property
     def is_serving(self) -> bool:
         return self.server.is_serving and not self.path
-
-
-def is_ahead_of_members(spare: Inspection, members: Sequence[Inspection]) -> bool:
-    """Return whether a snapshot or another directory has later keys, users, roles or leases than every member."""
-    revision = max((member.highest_revision for member in members), default=1)
-    if spare.highest_revision != revision:
-        return spare.highest_revision > revision
-    # A change of users, roles or leases does not raise the revision.
-    level = [member for member in members if member.highest_revision == revision]
-    return bool(level) and all(find_lacking(member.last_keyless, spare.last_keyless) for member in level)
 
 
 class Copies:
@@ -114,7 +104,7 @@ class Copies:
     def _is_ahead(self, spare: Inspection, serving: Sequence[int]) -> bool:
         if serving:
             return spare.highest_revision > max(serving)
-        return is_ahead_of_members(spare, [copy.inspection for copy in self.members])
+        return is_ahead_of_all(spare.reach, [copy.inspection.reach for copy in self.members])
 
     def _peek_revision(self, server: Server, path: str) -> int:
         """Return the revision of a database without fetching it; 0 if it is compressed or damaged."""
@@ -175,7 +165,7 @@ class Copies:
         except LocalDiskFullError:  # The control node is at fault, so the server must not be offered as lost.
             raise
         except RemoteError as error:
-            raise _explain_unread(server, error.found) from None
+            raise _explain_unread(server, error.found, may_be_disk_fault=error.may_be_disk_fault) from None
         return path
 
     @cached_property
@@ -183,8 +173,10 @@ class Copies:
         return self._cleanup.enter_context(temp_directory())
 
 
-def _explain_unread(server: Server, reason: str) -> SnapshotError:
-    remedy = "Run this command again. If its disk has failed, power the host off, and then declare it lost."
+def _explain_unread(server: Server, reason: str, *, may_be_disk_fault: bool = False) -> SnapshotError:
+    remedy = "Run this command again."
+    if may_be_disk_fault:
+        remedy += " If its disk has failed, power the host off, and then declare it lost."
     summary = f"Its data could not be read: {reason}"
     return SnapshotError(Problem("data-not-read", server.name, summary, Needed.DATA.explain(remedy)))
 
@@ -200,6 +192,6 @@ def fetch_inputs(inventory: Inventory, cleanup: ExitStack) -> list[Input]:
     notes += [f"{name} has no data." for name, server in survey.servers.items() if not server.has_data]
     if not inputs:
         remedy = lines("To see what is wrong, run:", command(invocation.command("plan")))
-        raise SnapshotError(Problem("no-usable-data", "", lines("No server has data.", *notes), remedy))
+        raise SnapshotError(Problem("no-usable-data", "", lines("No surveyed server has data.", *notes), remedy))
     notes += [f"{group[0].name} was serving, so its later writes are not included." for group in survey.groups]
     return [replace(inputs[0], notes=tuple(notes)), *inputs[1:]]

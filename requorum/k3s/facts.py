@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import base64
 import json
+import math
 import posixpath
 import re
 import time
@@ -17,7 +18,8 @@ from requorum.common.parsing.urls import THIS_MACHINE, host_of
 from requorum.common.shell import call, shell_script
 from requorum.common.threads import read_each
 from requorum.etcd.alarms import NOSPACE
-from requorum.etcd.api.responses import Api, parse_list, parse_status
+from requorum.etcd.api.responses import Api, Status, parse_list, parse_status
+from requorum.etcd.config.observation import Observation
 from requorum.etcd.config.values import parse_quota
 from requorum.etcd.storage.data_dir import Crash
 from requorum.etcd.tls.clocks import ClockOffset
@@ -33,6 +35,8 @@ from requorum.remote import Remote, RemoteError, harmless
 from requorum.remote.answers import describe_read
 from requorum.remote.probes import ports
 from requorum.remote.probes.pod_log import LOG_MATCHES, POD_LOG
+from requorum.remote.probes.volatile import PRINT_MOUNTS, Volatile, find_volatile
+from requorum.remote.probes.wal_times import WAL_TIMES, WalTimes, parse_wal_times
 from requorum.run.performance.facts import parse_election_timeout
 from requorum.run.unknown import Needed, NeededFactError, UnreachableHost, as_unreachable
 
@@ -50,13 +54,19 @@ _NOT_SERVING = re.compile(
     "|stopped|closing|canceled|refused|reset by peer|unexpected eof|SSL_ERROR_SYSCALL"
 )
 """Matches the errors of a member that has no quorum, or that exits during the request."""
+_TUNING = (
+    "quota-backend-bytes", "heartbeat-interval", "election-timeout", "max-request-bytes", "max-txn-ops",
+    "auto-compaction-mode", "auto-compaction-retention",
+)  # fmt: skip
+"""The settings of etcd in which servers can differ. `print_server_etcd` prints those that are set."""
 _UNASKED = Api(None, None, linear=False, error="")
 
 
 def server_command(function: str, *arguments: str) -> str:
     """Return the command that runs a function of server.sh."""
     heading = f"#: {function.replace('_', ' ')}"
-    functions = shell_script("remote/probes/unmounted.sh") + POD_LOG + LOG_MATCHES + shell_script("k3s/server.sh")
+    probes = shell_script("remote/probes/unmounted.sh") + PRINT_MOUNTS
+    functions = probes + POD_LOG + LOG_MATCHES + WAL_TIMES + shell_script("k3s/server.sh")
     return f"{heading}\n{functions}{call(function, *arguments)}"
 
 
@@ -90,12 +100,18 @@ class Server:
     reset_logs: tuple[str, ...]
     """The logs of the printed resets that have succeeded."""
     database_bytes: int = 0
+    volatile: Volatile | None = None
     expired: tuple[str, ...] = ()
     """The certificates in `tls/etcd` that have expired by both its clock and the control node's, without `.crt`."""
     metrics_url: str = ""
     election_seconds: float | None = None
+    etcd_settings: Observation = field(default_factory=Observation)
+    """Those of `_TUNING` in etcd's last start."""
     etcd_pid: str = ""
     """The process that has etcd's files open; empty if none has."""
+    etcd_started_at: float | None = field(default=None, compare=False)
+    """When that process began, by the server's clock. It is infinite if that is unknown."""
+    wal_times: WalTimes | None = field(default=None, compare=False)
     api: Api = _UNASKED
     """Its `error` says why etcd could not be asked. It is empty if etcd answers, or does not serve."""
     token_digests: tuple[str, ...] = ()
@@ -222,6 +238,15 @@ def read_server(remote: Remote, program: str, unit: str) -> Server:
     return server
 
 
+def read_status(remote: Remote, server: Server) -> Status:
+    """Ask a server's etcd for its status again. Raises RemoteError."""
+    answers = remote.run(server_command("ask_status", server.settings.server_dir, server.gateway)).stdout
+    api = _with_answers(server, answers).api
+    if api.status is None:
+        raise RemoteError(remote.name, expected="the status of etcd", found=api.error or "no answer", advice="")
+    return api.status
+
+
 def _parse_server(remote: Remote, settings: Settings, output: str, asked_at: float) -> Server:
     """Parse the output of `describe_server`, which has just arrived."""
     lists = grouped(line.partition("=")[::2] for line in output.splitlines())
@@ -258,7 +283,10 @@ def _parse_server(remote: Remote, settings: Settings, output: str, asked_at: flo
         gateway=gateway,
         metrics_url=next(filter(None, metrics_urls), gateway),
         election_seconds=parse_election_timeout(values.get("election-timeout", "unknown")),
+        etcd_settings=Observation().adding({name: values.get(name, "") for name in _TUNING if client_urls}),
         etcd_pid=holder[1] if holder else "",
+        etcd_started_at=_parse_start(values) if holder else None,
+        wal_times=parse_wal_times(values.get("wal_times", "")),
         running_quota=parse_quota(values.get("quota-backend-bytes", "0")),
         deleted_files=_parse_deleted_files(lists.get("open", ())),
         nearby=tuple(lists.get("nearby", ())),
@@ -266,9 +294,18 @@ def _parse_server(remote: Remote, settings: Settings, output: str, asked_at: flo
         reset_logs=tuple(lists.get("reset", ())),
         next_aside=int(values.get("aside", "1")),
         database_bytes=int(values.get("database") or 0),
+        volatile=find_volatile(lists.get("mount", ())),
         expired=_list_expired(lists.get("certificate", ()), min(asked_at, asked_at + clock_offset)),
         clock_offset=clock_offset,
     )
+
+
+def _parse_start(values: Mapping[str, str]) -> float:
+    """Return `Server.etcd_started_at` for a process that is running."""
+    try:
+        return int(values["clock"]) - int(values["etcd_age"])
+    except (KeyError, ValueError):
+        return math.inf
 
 
 def _list_expired(certificates: Sequence[str], now: float) -> tuple[str, ...]:

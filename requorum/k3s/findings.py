@@ -22,6 +22,7 @@ from requorum.k3s.copies import Copies, Copy
 from requorum.k3s.facts import Server, Survey
 from requorum.k3s.histories import plan_command
 from requorum.remote.probes.space import SEGMENT
+from requorum.remote.probes.volatile import check_lasting
 
 _SAVED = "db/saved-open-files/member"
 
@@ -113,8 +114,10 @@ def find_fault(copy: Copy, members: Sequence[Member | DbMember], survey: Survey)
     if inspection.starts != "yes":
         return Problem("data-damaged", server.name, lines(*inspection.damage))
     # k3s writes the tombstone when it learns of its removal. A server that was down at that time has none.
-    if "db/etcd/tombstone" in server.entries or inspection.member_id not in {member.id for member in members}:
+    if "db/etcd/tombstone" in server.entries:
         return Problem("member-removed", server.name, "Its member was removed from the cluster.")
+    if inspection.member_id not in {member.id for member in members}:
+        return Problem("member-removed", server.name, "Its member is not in the cluster's member list.")
     # etcd can fail on data in which Requorum's readers find no damage.
     if server.crash:
         return Problem("data-damaged", server.name, f"etcd exits on this data: {server.crash.message}")
@@ -169,7 +172,7 @@ def _check_space(server: Server, needed: int) -> Problem | None:
 
 def check_joiner(server: Server, serving: Sequence[Server], database_size: int) -> list[Problem]:
     """Return why a server cannot take the cluster's data. Its old data stays on the same disk."""
-    problems = []
+    problems = check_lasting(server.name, server.volatile)
     # The start defragments the database into a second file. etcd allocates the current file of its WAL and the next one.
     lack_of_space = _check_space(server, 2 * database_size + 2 * SEGMENT)
     if lack_of_space:
@@ -221,7 +224,7 @@ def describe_not_serving(server: Server, cut_off: Sequence[str]) -> Problem:
 
 
 def describe_joining(server: Server) -> Problem:
-    summary = "It is trying to join the cluster, which can take some minutes."
+    summary = f"{server.settings.unit} is {server.unit_state}, so it may be trying to join the cluster. That can take minutes."
     return Problem("member-not-serving", server.name, summary, _advise_waiting(server))
 
 
@@ -284,7 +287,9 @@ def describe_no_data(survey: Survey) -> Problem:
         "Copy a snapshot to this machine, and run:",
         command(invocation.command("plan", restore="SNAPSHOT")),
     )
-    return Problem("no-usable-data", "", f"No server has usable data, or a snapshot of its own in {places}.", remedy)
+    return Problem(
+        "no-usable-data", "", f"No surveyed server has usable data, or a snapshot of its own in {places}.", remedy
+    )
 
 
 def describe_uploads(survey: Survey) -> str:

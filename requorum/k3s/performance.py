@@ -3,22 +3,28 @@
 from __future__ import annotations
 
 import json
+import shlex
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 
+from requorum.common.decisions import Decisions
 from requorum.common.problems import Problem
 from requorum.common.shell import assign, call, shell_script
 from requorum.common.wording import lines
 from requorum.etcd.api.metrics import WANTED_PATTERN, Metrics, parse_metrics
+from requorum.etcd.api.responses import Status
 from requorum.k3s.commands import advise_on_quota, ask_gateway, format_block
 from requorum.k3s.copies import Copies
 from requorum.k3s.facts import Server, Survey
 from requorum.offline.backups.snapshot_file import SnapshotError
 from requorum.remote import Remote, RemoteError, harmless
 from requorum.run.performance.facts import METRICS_SECONDS, Member, commits_command, parse_commits
+from requorum.run.performance.turns import Turn
 
 _MAINTENANCE_SECONDS = 600
+_API_SERVER_LEASE_SECONDS = 15
+"""Every API server keeps its address under such a lease."""
 
 
 @dataclass(frozen=True)
@@ -59,21 +65,38 @@ class ServerMember(Member):
     def check_room(self, needed: int) -> list[Problem]:
         return []  # Each start of k3s needs that room too, so a check reports it already.
 
-    def advise_on_defragmenting(self, members: Sequence[Member]) -> str:
-        blocks = []
-        for member in sorted(members, key=lambda other: other.is_leader):
-            request = ask_gateway(
-                self.survey.servers[member.name], "maintenance/defragment", "{}", _MAINTENANCE_SECONDS
-            )
-            blocks.append(format_block(member.name, [request]))
+    def read_shortest_lease(self) -> float:
+        return _API_SERVER_LEASE_SECONDS
+
+    def advise_on_defragmenting(self, turns: Sequence[Turn], decisions: Decisions) -> str:
+        followers: list[str] = []
+        leaders: list[str] = []
+        for turn in turns:
+            server = self.survey.servers[turn.name]
+            if status := server.api.status:
+                blocks = leaders if status.is_leader else followers
+                blocks.append(format_block(turn.name, list_turn_commands(turn, server, status)))
         return lines(
-            "Defragment one member at a time, in this order, which has the leader last. A member does not answer "
-            "meanwhile, and needs room on its disk for a second database.",
-            *blocks,
+            "Defragment one member at a time, in this order. A member does not answer meanwhile, and needs room on its "
+            "disk for a second database. If a block does not print `Defragmented`, check again for new commands.",
+            *followers,
+            *leaders,
         )
 
     def advise_on_quota(self, quota: int) -> str:
         return advise_on_quota(self.survey, quota)
+
+
+def list_turn_commands(turn: Turn, server: Server, status: Status) -> list[str]:
+    """Return the commands of a turn. The leadership can move before they are pasted, so they verify it."""
+    commands = []
+    if turn.successor:
+        if status.is_leader:
+            body = json.dumps({"targetID": str(turn.successor)})
+            commands.append(ask_gateway(server, "maintenance/transfer-leadership", body))
+        read_status = ask_gateway(server, "maintenance/status", "{}", output="-")
+        commands.append(f"{read_status} | " + shlex.join(["grep", "-qv", f'"leader": *"{status.member_id}"']))
+    return [*commands, ask_gateway(server, "maintenance/defragment", "{}", _MAINTENANCE_SECONDS), "echo Defragmented"]
 
 
 def present_members(remotes: Mapping[str, Remote], survey: Survey, copies: Copies) -> list[ServerMember]:

@@ -6,6 +6,7 @@ import shutil
 from collections.abc import Sequence
 from contextlib import ExitStack, suppress
 from dataclasses import dataclass
+from datetime import datetime
 from pathlib import Path
 
 from requorum.common import invocation
@@ -14,11 +15,12 @@ from requorum.common.problems import Evidence, Problem, RefusalError
 from requorum.common.request import identity_arguments
 from requorum.common.text import plural
 from requorum.common.wording import command, lines
-from requorum.etcd.bump import MARGIN
+from requorum.etcd.bump import MARGIN, find_unbumped, revision_by_clock
 from requorum.etcd.snapshot import Snapshot
+from requorum.etcd.storage import ancestry
 from requorum.etcd.storage.descent import Relation
-from requorum.etcd.storage.keyless import find_lacking
 from requorum.etcd.storage.wal.sandbox_log import may_change_data
+from requorum.etcd.survival.records import Contents
 from requorum.k3s.copies import Copies, Copy
 from requorum.k3s.histories import plan_command
 from requorum.k3s.work import Salvage
@@ -46,17 +48,19 @@ class Given:
     @property
     def is_bumped(self) -> bool:
         """Nothing was written to it since its revision was bumped."""
-        # A bump raises the revision by about `MARGIN` without writing a key. The next write closes that gap.
-        return self.snapshot.revision - self.snapshot.last_record > MARGIN // 2
+        # A bump raises the revision without writing a key. The next write closes that gap.
+        return ancestry.is_bumped(self.snapshot.revision, self.snapshot.last_record)
 
-    def is_bumped_above(self, revision: int) -> bool:
-        """Return whether the bump also clears this revision, which an earlier restore may have bumped already."""
-        return self.is_bumped and self.snapshot.revision - revision > MARGIN // 2
+    def is_bumped_above(self, revision: int, now: datetime) -> bool:
+        """Return whether the bump clears this revision, and is recent. An old file may have been restored before."""
+        is_recent = self.snapshot.revision + MARGIN > revision_by_clock(now)
+        return self.is_bumped and is_recent and self.snapshot.revision > revision
 
     @property
     def unbumped_revision(self) -> int:
         """The revision to compare with the servers' data. The bump would hide that they have later writes."""
-        return self.snapshot.revision - MARGIN if self.is_bumped else self.snapshot.revision
+        snapshot = self.snapshot
+        return find_unbumped(snapshot.revision, snapshot.last_record) if self.is_bumped else snapshot.revision
 
 
 def open_given(path: Path, identities: Sequence[Path], cleanup: ExitStack) -> Given:
@@ -104,18 +108,12 @@ def _has_other_writes(history: History, given: Given, relations: Histories) -> b
     # Another history is lost whatever its revision is. A bump keeps the records by which that is recognized.
     if relations.relation(given.inspection, history.newest) is Relation.DIFFERENT:
         return True
-    if _find_last_revision(history) > given.unbumped_revision:
-        return True
-    # A change of users, roles or leases does not raise the revision.
-    return _has_later_keyless(history, given)
-
-
-def _has_later_keyless(history: History, given: Given) -> bool:
-    """Return whether the snapshot lacks users, roles or leases that a database has after the newest WAL."""
+    restored = Contents(given.unbumped_revision, given.inspection.keyless)
+    revision = _find_last_revision(history)
     for inspection in history.kept:
         if inspection in history.before_restore:  # The newest WAL does not continue this database.
             continue
-        if find_lacking(given.inspection.keyless, inspection.keyless_after(history.newest.stretches)):
+        if restored.lacks(Contents(revision, inspection.keyless_after(history.newest.stretches))):
             return True
     return False
 
@@ -147,7 +145,7 @@ def predict_salvage(copies: Copies, newest: Copy, *, bumps: bool) -> Salvage:
     if bumps:
         arguments.append("--bump")
     histories = Histories([copy.inspection for copy in (*copies.members, *copies.spares)])
-    choice = Choice.of(histories.select(newest.label))
+    choice = Choice.of(histories.select(newest.label) or histories.choices[0])
     preferred = choice.preferred
     # Two serving groups differ even if their files look related, so the salvage has to be told which was chosen.
     if sum(copy.is_serving for copy in copies.members) > 1:
@@ -160,6 +158,8 @@ def predict_salvage(copies: Copies, newest: Copy, *, bumps: bool) -> Salvage:
         release = find_writer(chosen, sources.provider)
         needs_etcd = any(map(may_change_data, chosen.entries))
     remarks = [f"The data now has {plural(chosen.key_count, 'key', grouped=True)} at revision {chosen.revision}."]
+    if newest.is_serving and newest.inspection.database.damage:  # No finding names a server that serves.
+        remarks.insert(0, f"No other server may copy the data of {newest.label}. {newest.inspection.database.damage}")
     if losses:
         arguments.append(str(flags_for(LossKind.REBUILD)))
         remarks.append("With `--accept-loss`, you accept the possible data loss that is shown here.")

@@ -9,11 +9,13 @@ from __future__ import annotations
 import re
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
+from datetime import datetime, timezone
 from functools import cached_property
 from itertools import chain, filterfalse
 
+from requorum.audit.journal.records import Checkpoint
 from requorum.common.consent import LossKind
-from requorum.common.decisions import Decisions
+from requorum.common.decisions import UNDECIDED, Decisions
 from requorum.common.parsing.urls import host_of
 from requorum.common.problems import Evidence, Problem, RefusalError, refuse_if
 from requorum.common.wording import lines
@@ -23,14 +25,16 @@ from requorum.etcd.api.responses import Member
 from requorum.etcd.storage.backend import DbMember
 from requorum.etcd.storage.membership import quorum_of, voter_ids_of, with_known_urls
 from requorum.inventory import Inventory, match_host_name
+from requorum.inventory.decisions import with_decisions
 from requorum.k3s import findings, restoring
 from requorum.k3s.copies import Copies, Copy
 from requorum.k3s.facts import Server, Survey, name_node, read_token_digests
-from requorum.k3s.histories import Kept, choose_data, plan_command
-from requorum.k3s.missing_writes import find_missing
+from requorum.k3s.histories import OTHER_WRITES_MISSING, Kept, choose_data, plan_command
+from requorum.k3s.missing_writes import find_missing, with_old_copies
 from requorum.k3s.restoring import Given
 from requorum.k3s.settings import Token
 from requorum.k3s.work import Work
+from requorum.offline.backups.snapshot_file import SnapshotError
 from requorum.run.diagnosis import Diagnosis
 from requorum.run.loss import Loss
 from requorum.run.outvoted import describe_outvoted, is_outvoted
@@ -48,8 +52,11 @@ class Judge:
     survey: Survey
     copies: Copies
     probe: Probe
+    read_checkpoints: Callable[[], Sequence[Checkpoint]] = tuple
     verdict: Verdict = Verdict.UNPROVEN
     """What is established so far, for a refusal."""
+    foreseen: Decisions = UNDECIDED
+    """The decisions that this judgement assumes, and that the operator has yet to make."""
 
     def diagnose(self, given: Given | None) -> Diagnosis:
         """Return the verdict with its `Work`. `given` is the snapshot that `--restore` names."""
@@ -67,6 +74,8 @@ class Judge:
         loss = replace(diagnosis.possible_loss, uninspected=tuple(self._find_missing(self._members)))
         if loss.why_none and loss.uninspected and self._is_outvoted(diagnosis, loss.uninspected):
             loss = replace(loss, why_complete=describe_outvoted(loss.uninspected))
+        if not self.survey.groups:
+            loss = with_old_copies(loss, self._kept.idle, len(voter_ids_of(self._members)))
         return replace(diagnosis, possible_loss=loss)
 
     def _is_outvoted(self, diagnosis: Diagnosis, unread: Sequence[str]) -> bool:
@@ -110,15 +119,36 @@ class Judge:
         return replace(diagnosis, proof=(restored, *diagnosis.proof))
 
     def _judge_data(self) -> Diagnosis:
-        kept = self._kept
-        if kept.needs_salvage:
-            return self._restore()
-        # The members' keys may differ, and no start clears this alarm.
-        if self._list_alarms(CORRUPT):
+        try:
+            kept = self._kept
+        except RefusalError as refusal:
+            raise RefusalError(self._add_lost_servers(refusal.problems)) from None
+        # Under the CORRUPT alarm, the members' keys may differ, and no start clears it.
+        if kept.needs_salvage or self._list_alarms(CORRUPT):
             return self._restore()
         if self._has_quorum():
             return self._repair()
         return self._start_or_restore()
+
+    def _add_lost_servers(self, problems: Sequence[Problem]) -> Sequence[Problem]:
+        """Add the servers that the recommended history needs to be declared lost, so that one command decides both."""
+        *others, choice = problems
+        if choice.code != "split-history" or not choice.decisions:
+            return problems
+        if self.foreseen or self.survey.groups or not self.survey.unreachable:
+            return problems
+        inventory = with_decisions(self.inventory, self.inventory.decisions | choice.decisions)
+        later: Sequence[Problem] = ()
+        try:
+            replace(self, inventory=inventory, foreseen=choice.decisions)._judge_data()
+        except RefusalError as refusal:
+            later = refusal.problems
+        except SnapshotError:
+            return problems  # The next run reports that.
+        if not later or not all(problem.code == "host-not-declared-lost" and problem.decisions for problem in later):
+            return problems
+        remedy = f"The command below keeps the data of {choice.decisions.survivor}. {OTHER_WRITES_MISSING}"
+        return [*others, replace(choice, remedy=remedy), *later]
 
     # What each server has
 
@@ -259,7 +289,10 @@ class Judge:
         refuse_if(self._check_missing(has_quorum=True))
         if work.rejoins:  # Only the first of them joins in this stage.
             refuse_if(findings.check_joiner(self.survey.servers[work.rejoins[0]], self._serving, work.size))
-        return replace(work, removals=self._list_removals())
+        listed = self._serving[0].api.members
+        members = listed.members if listed else ()
+        serving = {server.member_id for server in self._serving}
+        return replace(work, removals=tuple(member for member in members if member.id not in serving))
 
     def _start_or_restore(self) -> Diagnosis:
         """Return the diagnosis of a cluster without quorum."""
@@ -363,19 +396,13 @@ class Judge:
         # Its `server` setting has to lead to this cluster.
         return any(map(server.joins, self._serving))
 
-    def _list_removals(self) -> tuple[Member, ...]:
-        listed = self._serving[0].api.members
-        if listed is None:
-            return ()
-        serving = {server.member_id for server in self._serving}
-        return tuple(member for member in listed.members if member.id not in serving)
-
     def _check_missing(
         self, *, has_quorum: bool, members: Sequence[Member | DbMember] | None = None
     ) -> Iterator[Problem]:
         """Yield a problem for each host or member that was not read, unless it is declared lost and does not listen."""
         missing = self._find_missing(self._members if members is None else members)
-        listening = self._find_listening(list(chain.from_iterable(missing.values())))
+        urls = list(chain.from_iterable(missing.values()))
+        listening = set(chain.from_iterable(self.probe(urls).values())) if urls else set()
         # A server whose name does not resolve was never dialled, so no printed command declares it lost.
         unresolved = {name for name, host in self.survey.unreachable.items() if host.is_unresolved}
         flags = Decisions(lost=tuple(name for name in missing if name not in unresolved))
@@ -386,9 +413,9 @@ class Judge:
                 yield Problem("host-login-failed", name, f"It could not be surveyed: {host.reason}", host.advice)
             elif listening.intersection(peer_urls):
                 remedy = "List its server in the inventory, and make it reachable over SSH."
-                yield Problem(
-                    "host-still-running", name, "It was not surveyed, but its etcd accepts connections.", remedy
-                )
+                open_urls = ", ".join(sorted(listening.intersection(peer_urls)))
+                summary = f"It was not surveyed, but its etcd may be running: {open_urls} accepts connections."
+                yield Problem("host-still-running", name, summary, remedy)
             elif not self.inventory.consent.is_lost(name):
                 yield self._ask_if_lost(name, flags, has_quorum=has_quorum)
 
@@ -400,12 +427,6 @@ class Judge:
             if name not in self.survey.servers:
                 urls.setdefault(name, []).extend(member.peer_urls)
         return urls
-
-    def _find_listening(self, urls: Sequence[str]) -> set[str]:
-        """Return those of the URLs to which some server can connect."""
-        if not urls:
-            return set()
-        return set(chain.from_iterable(self.probe(urls).values()))
 
     def _ask_if_lost(self, name: str, flags: Decisions, *, has_quorum: bool) -> Problem:
         host = self.survey.unreachable.get(name)
@@ -421,7 +442,7 @@ class Judge:
         advice = host.advice if host and host.is_port_closed else "Bring that server back if you can."
         if not has_quorum:
             advice = lines(advice, "It may have the newest data.")
-        remedy = lines(advice, "If it is gone, or you will keep it off, run:", plan_command(flags))
+        remedy = lines(advice, "If it is gone, or you will keep it off, run:", plan_command(self.foreseen | flags))
         return Problem(code, name, summary, remedy, flags, Evidence.UNREACHABLE_HOST)
 
     def _describe_loss(self, why_none: str) -> Loss:
@@ -458,8 +479,14 @@ class Judge:
         # If all members serve, as they may under the CORRUPT alarm, no data has been fetched yet.
         newest = self._kept.newest or next((copy for copy in self.copies.members if copy.is_serving), None)
         if newest is None:
-            raise RefusalError([*self._faults.values(), findings.describe_no_data(self.survey)])
-        salvage = restoring.predict_salvage(self.copies, newest, bumps=self._bumps)
+            raise self._refuse_without_data()
+        try:
+            salvage = restoring.predict_salvage(self.copies, newest, bumps=self._bumps)
+        except SnapshotError as error:
+            if error.problem.code != "nothing-to-replay":
+                raise
+            # Its advice is to add a path, which only `requorum salvage` takes.
+            raise self._refuse_without_data() from error
         if newest.path and newest.path == newest.server.snapshot:  # An uploaded snapshot may be newer.
             salvage = replace(salvage, remarks=(*salvage.remarks, findings.describe_uploads(self.survey)))
         problems = list(self._faults.values())
@@ -483,7 +510,7 @@ class Judge:
         if salvage.lacks_only_voters and not newest.path:  # A copy in another directory may be an old one.
             voting = [member for member in self._members if not member.is_learner]
             voters = {member.id: self._find_host(member) or member_name(member) for member in voting}
-            loss = loss.with_missing(find_missing(newest, voters, self.survey))
+            loss = loss.with_missing(find_missing(newest, voters, self.survey, self.read_checkpoints()))
         meaning = ""
         has_failed_servers = bool(self._faults or self.survey.unreachable)
         # The verdict's usual wording says that quorum is lost. That does not fit a restore which newer data, an alarm
@@ -492,6 +519,9 @@ class Judge:
             meaning = "The cluster is to be restored from the servers' files."
         diagnosis = Diagnosis(self.verdict, (), meaning=meaning, possible_loss=loss, down=not self.survey.groups)
         return diagnosis.with_plan(work)
+
+    def _refuse_without_data(self) -> RefusalError:
+        return RefusalError([*self._faults.values(), findings.describe_no_data(self.survey)])
 
     def _is_restored(self, given: Given) -> bool:
         """Return whether the printed reset has restored this snapshot on a server that still has data."""
@@ -518,8 +548,8 @@ class Judge:
         target = self._choose_target(token)
         refuse_if(findings.check_joiner(target, (), snapshot.size))
         highest = max((copy.inspection.revision or 0 for copy in self.copies.members), default=0)
-        # Kubernetes's clients cache by revision, so it must not go back. A reset by k3s does not bump it.
-        bumps = self._bumps and snapshot.is_kubernetes and not given.is_bumped_above(highest)
+        # The revision must not go back, and a reset by k3s does not bump it.
+        bumps = self._bumps and not given.is_bumped_above(highest, datetime.now(timezone.utc))
         salvage = restoring.prepare_given(given, self.inventory.backup.identities, bumps=bumps)
         work = Work(
             kept=(target.name,),
@@ -549,5 +579,5 @@ class Judge:
 
     @property
     def _bumps(self) -> bool:
-        """The revision is bumped unless the inventory turns that off, because these clusters always serve Kubernetes."""
+        """The revision is bumped unless the inventory turns that off. The plan that restores a file cannot rule out a loss."""
         return self.inventory.etcd.bump_revision is not False

@@ -4,23 +4,27 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from contextlib import ExitStack
-from dataclasses import dataclass, field, fields, replace
+from dataclasses import dataclass, field, replace
 from enum import Enum
+from functools import partial
 from pathlib import Path
-from typing import Any
 
 from requorum.common.consent import LossKind
 from requorum.common.problems import Problem, RefusalError
-from requorum.k3s.commands import Instructions, Stage
+from requorum.common.request import Request
+from requorum.etcd.config.agreement import MemberSettings
+from requorum.inventory.decisions import with_decisions
+from requorum.k3s.commands import Instructions, Stage, advise_on_arguments
 from requorum.k3s.copies import Copies
 from requorum.k3s.facts import Survey, probe_peers, survey_servers
 from requorum.k3s.histories import describe_data
 from requorum.k3s.performance import present_members
-from requorum.k3s.restoring import open_given
+from requorum.k3s.restoring import Given, open_given
 from requorum.k3s.rules import Judge
 from requorum.k3s.work import Work
 from requorum.offline.backups.snapshot_file import SnapshotError
 from requorum.remote import Remote
+from requorum.run.advice import Trial
 from requorum.run.base_run import BaseRun
 from requorum.run.diagnosis import Diagnosis
 from requorum.run.executor import Executor
@@ -46,16 +50,8 @@ class K3sRun(BaseRun):
     """What the operator has to do next."""
 
     def __post_init__(self) -> None:
-        self._open_journal()
+        super().__post_init__()
         self.remotes = {host.name: Remote(host, on_command=self._record_command) for host in self.inventory.etcd.hosts}
-
-    def __getstate__(self) -> dict[str, Any]:
-        """Return what a worker needs: the fields. It opens its own connections and journal."""
-        return {shared.name: getattr(self, shared.name) for shared in fields(self)}
-
-    def __setstate__(self, state: dict[str, Any]) -> None:
-        self.__dict__.update(state)
-        self.__post_init__()
 
     def close(self) -> None:
         for remote in self.remotes.values():
@@ -65,6 +61,15 @@ class K3sRun(BaseRun):
 
     def hosts(self, role: str) -> tuple[str, ...]:
         return self.inventory.host_names if role == On.SERVERS else (CONTROL_NODE,)
+
+    def member_settings(self) -> list[MemberSettings]:
+        members = []
+        for name, server in self.survey.servers.items():
+            if server.has_data:
+                version = server.api.status.version if server.api.status else ""
+                advise = partial(advise_on_arguments, server)
+                members.append(MemberSettings(name, version, server.etcd_settings, server.is_serving, advise))
+        return members
 
     def executor(self, step: str) -> Executor:
         raise RuntimeError("Requorum changes nothing on the servers of k3s or RKE2")
@@ -83,9 +88,11 @@ class K3sRun(BaseRun):
         reached = {name: self.remotes[name] for name in self.survey.servers}
         with ExitStack() as cleanup:
             copies = Copies(self.remotes, self.survey, cleanup)
-            judge = Judge(self.inventory, self.survey, copies, lambda urls: probe_peers(reached, urls))
+            judge = Judge(
+                self.inventory, self.survey, copies, lambda urls: probe_peers(reached, urls), self.read_checkpoints
+            )
+            given = None
             try:
-                given = None
                 if self.request.restore:
                     given = open_given(Path(self.request.restore), self.inventory.backup.identities, cleanup)
                 self.diagnosis = judge.diagnose(given)
@@ -93,6 +100,8 @@ class K3sRun(BaseRun):
                 self.diagnosis = self._refuse(judge, refusal.problems)
             except SnapshotError as error:
                 self.diagnosis = self._refuse(judge, [error.problem])
+            trial = Trial(self.request, self.inventory, partial(_diagnose_again, judge, given))
+            self.diagnosis = trial.review(self.diagnosis)
             self.diagnosis = self._add_stage(self._add_performance(copies))
             self.data = describe_data(self.survey, copies)
 
@@ -122,3 +131,13 @@ class K3sRun(BaseRun):
         name = next(iter(self.survey.servers.values())).settings.distribution.name
         summary = f"{name} manages its own etcd, so you run the commands.\n{self.stage.purpose}"
         return diagnosis.refused([*work.findings, Problem("etcd-managed-elsewhere", "", summary, self.stage.text)])
+
+
+def _diagnose_again(judge: Judge, given: Given | None, request: Request) -> Sequence[Problem]:
+    other = replace(judge, inventory=with_decisions(judge.inventory, request.decisions))
+    try:
+        return other.diagnose(given if request.restore else None).problems
+    except RefusalError as refusal:
+        return refusal.problems
+    except SnapshotError as error:
+        return [error.problem]

@@ -79,18 +79,25 @@ print_server_disk() {
         fi
     done
     echo "unmounted=$(unmounted "$server_dir/db/etcd")"
+    print_mounts "$server_dir/db/etcd"
     echo "database=$(stat -Lc %s "$server_dir/db/etcd/member/snap/db" 2>/dev/null)"
     echo "free=$(df -P -B1 "$server_dir/db" 2>/dev/null | awk 'NR == 2 {print $4}')"
 }
 
 # Print the settings of etcd's last start, and those of its files that a process has open.
 print_server_etcd() {
-    local etcd_dir=$1
-    local settings='^(listen-(peer|client|client-http|metrics)-urls|quota-backend-bytes|election-timeout):'
+    local etcd_dir=$1 open_files
+    local settings='^(listen-(peer|client|client-http|metrics)-urls|quota-backend-bytes|election-timeout'
+    settings+='|heartbeat-interval|max-request-bytes|max-txn-ops|auto-compaction-(mode|retention)):'
     grep -sE "$settings" "$etcd_dir/config" | tr -d "\"'" | sed 's/: */=/'
     # These show an etcd that has outlived its unit, and one that runs on deleted files.
-    find /proc/[0-9]*/fd -lname "$(readlink -m "$etcd_dir")/member/*" \
-        -printf 'open=%p %l\n' 2>/dev/null
+    open_files=$(find /proc/[0-9]*/fd -lname "$(readlink -m "$etcd_dir")/member/*" \
+        -printf 'open=%p %l\n' 2>/dev/null)
+    if [[ $open_files =~ ^open=/proc/([0-9]+)/ ]]; then
+        echo "$open_files"
+        echo "etcd_age=$(ps -o etimes= -p "${BASH_REMATCH[1]}" 2>/dev/null)"
+    fi
+    print_wal_times "$etcd_dir/member/wal"
 }
 
 # Print every other directory that has a database or a WAL.

@@ -25,6 +25,7 @@ from requorum.plugin.plans import simulation as plan_simulation
 from requorum.plugin.run_hooks import hooks_of
 from requorum.plugin.scheduling import barriers
 from requorum.plugin.scheduling.runner import StepRunner
+from requorum.plugin.scheduling.scheduler import Gate
 from requorum.plugin.site.allure import AllureRecorder
 from requorum.plugin.site.collection import SiteCollection
 from requorum.plugin.state import RUN
@@ -58,7 +59,7 @@ def start_worker(config: pytest.Config, workerinput: dict[str, Any]) -> None:
     warnings.simplefilter("ignore", pytest.PytestUnraisableExceptionWarning)
     # Reports cannot reach a killed controller. The journal has them, so do not print over the operator's prompt.
     warnings.simplefilter("ignore", PluggyTeardownRaisedWarning)
-    signals.leave_hang_up_to_controller()
+    signals.ignore_hang_up()  # The controller decides whether the run ends.
     progress_hooks.send_to_controller(config)
     # Safe to unpickle: our own controller has just sent it through a private pipe.
     with quick_imports():  # This imports the run's deployment.
@@ -104,10 +105,9 @@ def _activate(config: pytest.Config, steps: StepRunner, sites: SiteCollection | 
         config.pluginmanager.register(sites)
         config.pluginmanager.register(AllureRecorder(steps.run))
     hooks_of(steps.run).register_plugins(config)
-    barriers.install(
-        config,
-        steps.place_of,
-        block_on_failure=steps.mode not in ("preconditions", "checks"),
-        on_not_run=steps.not_run,
-        on_interrupt=steps.interrupt,
-    )
+    if hasattr(config, "workerinput"):
+        config.pluginmanager.register(Gate(config, steps.place_of), barriers.NAME)
+    else:
+        blocks_on_failure = steps.mode not in ("preconditions", "checks")
+        leader = barriers.Barriers(config, steps.place_of, blocks_on_failure, steps.not_run, steps.interrupt)
+        config.pluginmanager.register(leader, barriers.NAME)

@@ -5,12 +5,14 @@ from __future__ import annotations
 import pickle
 import time
 from contextlib import suppress
+from dataclasses import replace
 from typing import TYPE_CHECKING, NoReturn
 
 import pytest
 
 from requorum.audit.journal.file import JOURNAL_REMEDY, JournalError
 from requorum.audit.journal.records import Mode, StepOutcome
+from requorum.audit.report.terms import display_name
 from requorum.common.request import Request
 from requorum.common.text import visible
 from requorum.inventory import Inventory
@@ -21,13 +23,13 @@ from requorum.plugin.evidence import Evidence, loading_renderers
 from requorum.plugin.outcome import RERUN, UNCHANGED, Tally, describe_run_changes, end_of, has_begun, outcome, tally
 from requorum.plugin.output import last_block
 from requorum.plugin.output.alike import with_alike
-from requorum.plugin.output.confirm import NotConfirmedError, confirm, plan_summary, resurvey_if_stale
+from requorum.plugin.output.confirm import NotConfirmedError, check_version, confirm, plan_summary, resurvey_if_stale
 from requorum.plugin.output.layout import labelled, sentence, unique
 from requorum.plugin.output.pytest_output import quieten_pytest, take_failures
 from requorum.plugin.output.readiness import ASSUMPTION
 from requorum.plugin.output.screen import Screen
 from requorum.plugin.output.survey import describe_survey, reporting_progress
-from requorum.plugin.output.terminal import BriefFollower, Follower, display_name
+from requorum.plugin.output.terminal import BriefFollower, Follower
 from requorum.plugin.plans.approval import Approval, PlanWriter
 from requorum.plugin.run_hooks import hooks_of
 from requorum.plugin.scheduling import barriers
@@ -37,10 +39,10 @@ from requorum.plugin.screens.names import HostNames
 from requorum.plugin.screens.next_step import Stop, with_next_step
 from requorum.plugin.screens.state import show_state
 from requorum.plugin.steps.failure import failure_block
-from requorum.plugin.untested_version import OPTION, check_version
 from requorum.remote import RemoteError
 from requorum.remote.control_lock import LockedError
 from requorum.run.base_run import BaseRun
+from requorum.run.copies import settle_copies
 from requorum.run.description import Description
 from requorum.run.diagnosis import SETTLE_SECONDS, Diagnosis
 from requorum.run.lock import take_lock
@@ -87,6 +89,7 @@ class Controller(StepRunner):
         self._cut_short: list[pytest.TestReport] = []
         self._refused: pytest.Session | None = None
         self._plan_summary = ""
+        self._copies = ""
         self._stop = Stop()
         self._evidence = Evidence(config, run, self._write)
         self._has_ended = self._has_last_block = False
@@ -158,11 +161,13 @@ class Controller(StepRunner):
             surveyed = "pods" if run.inventory.kind == "statefulset" else "hosts"
             self._write(f"With an inventory, --collect-only surveys the {surveyed} to choose the steps.")
         self.cluster.examine(self._console, may_change=may_change)
+        if run.acts:
+            run.place_copies(hooks_of(run).count_fetched_bytes())
         self._show_survey()
         self._check_locks(may_change=may_change)
         if note := check_version(run, will_change=may_change and run.acts):
-            needs = () if run.request.allow_untested_version else (f"A run that changes hosts needs {OPTION}.",)
-            self._write(labelled("untested", note, *needs), "bold")
+            needs = "A run that changes hosts needs --allow-untested-version."
+            self._write(labelled("untested", note, "" if run.request.allow_untested_version else needs), "bold")
         if self.mode == "plan" and run.acts:
             self._plan_summary = plan_summary(run, is_brief=self._is_brief)  # before the steps change the model
             self._plan_writer = PlanWriter(self._config, run, self.sites)
@@ -181,6 +186,7 @@ class Controller(StepRunner):
         with reporting_progress(run, self._write, self._status):
             resurvey_if_stale(run)
         self._approval.require(self.sites)
+        run.create_backup_folder()
 
     def _check_locks(self, *, may_change: bool) -> None:
         run = self.run
@@ -287,6 +293,8 @@ class Controller(StepRunner):
         if self.run.changes and self.run.acts:
             should_serve = self._procedure.must_end_serving and not session.testsfailed
             final = None if self._stopped else self._final_diagnosis(wait_for_election=should_serve)
+        if self.run.changes:
+            self._copies = self._settle_copies(is_finished=not (self._stopped or session.exitstatus))
         attached = filter(None, map(failure_of, self._failed))
         self._stop = Stop([failure for failure, _ in attached])
         code = self._end(final, status=int(session.exitstatus))
@@ -296,6 +304,14 @@ class Controller(StepRunner):
             self._remove_repeats_from_failures()
         if session.exitstatus in (pytest.ExitCode.OK, pytest.ExitCode.TESTS_FAILED, pytest.ExitCode.INTERRUPTED):
             session.exitstatus = code
+
+    def _settle_copies(self, *, is_finished: bool) -> str:
+        """Encrypt the fetched copies if that is due, and return where they are."""
+        try:
+            return settle_copies(self.run.folder, self.run.inventory, is_finished=is_finished)
+        except KeyboardInterrupt:
+            self.interrupt()
+            return "The fetched copies may not all be encrypted. To finish that, run the same command again."
 
     def _resolve_interrupted_steps(self) -> None:
         """Record the interrupted steps, now that every worker has exited. A step's own record takes precedence."""
@@ -368,6 +384,7 @@ class Controller(StepRunner):
         stopped = self._stopped or bool(self._cut_short)
         self._final = final
         ended = outcome(self.run, final, stopped=stopped, refused=refused, status=status)
+        ended = replace(ended, copies=self._copies)
         self._last_record = self._evidence.with_signer(with_next_step(ended, self.run, self._stop))
         if self._plan_writer and not self._config.option.collectonly:
             self._plan_lines = self._plan_writer.write(has_passed=self._last_record.exit == 0)
@@ -436,10 +453,13 @@ class Controller(StepRunner):
             final=self._final,
             stated_loss=self._evidence.stated_loss,
             notes=self._follower.notes if isinstance(self._follower, BriefFollower) else (),
-            evidence=[*self._approval.summary(), *seal, *report],
+            evidence=[*self._describe_copies(), *self._approval.summary(), *seal, *report],
         )
         for text, tone in show_ending(ending):
             self._write(text, tone)
+
+    def _describe_copies(self) -> list[str]:
+        return [labelled("copies", self._copies)] if self._copies else []
 
     def _write_last_block(self, answer: str, state: list[str]) -> None:
         self._write(*last_block.outcome_line(self._last_record, answer, self._procedure.terms))
@@ -466,7 +486,7 @@ class Controller(StepRunner):
             if self.run.checks_readiness:
                 self._replace_pytests_counts(last_block.precondition_counts(self.run), is_good=ended.exit == 0)
         lines += [*last_block.cluster_state(self.run, ended, self._final, self._evidence.stated_loss), *counts]
-        lines += [*self._plan_lines, *self._approval.summary()]
+        lines += [*self._describe_copies(), *self._plan_lines, *self._approval.summary()]
         self._write("")
         self._write_last_block(self._answer, lines)
 

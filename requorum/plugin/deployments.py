@@ -1,7 +1,6 @@
 """The register of deployments, which is the only place where the core names their modules.
 
-A released conftest.py loads only the plugin, so the plugin has to find the deployment of an inventory by itself. It looks
-the classes up by name, and uses them through `ManagedCluster` and `RunHooks`.
+The plugin looks their classes up by name, and uses them through `ManagedCluster` and `RunHooks`.
 """
 
 from __future__ import annotations
@@ -18,13 +17,6 @@ RUN_HOOKS = {"hosts": "requorum.hosts.plugin.run_hooks:HostRunHooks"}
 """By the kind of the inventory. Any other kind gets the defaults."""
 
 
-OF_A_HOST = {
-    "etcd": "requorum.hosts.recovery.fixtures.cluster:EtcdMember",
-    "client": "requorum.hosts.recovery.fixtures.client_host:ClientHost",
-    "former": "requorum.hosts.recovery.fixtures.baseline:HostBaseline",
-}
-"""The fixtures that are made from the run and a host's name, each with its class."""
-
 OF_THE_RUN = {
     "cluster": "requorum.hosts.recovery.fixtures.cluster:Cluster",
     "former_clients": "requorum.hosts.recovery.fixtures.baseline:ClientBaselines",
@@ -34,10 +26,10 @@ OF_THE_RUN = {
     "control_plane": "requorum.hosts.clients.kubernetes.fixture:ControlPlane",
     "flannel": "requorum.hosts.clients.flannel.fixture:FlannelHosts",
     "statefulset": "requorum.statefulset.fixture:StatefulSet",
-    "servers": "requorum.k3s.api:Servers",
+    "servers": "requorum.k3s.internal:Servers",
     "masters": "requorum.hosts.clients.openshift.fixture:Masters",
 }
-"""The fixtures that are made from the run alone."""
+"""The fixtures that are made from the run, each with its class."""
 
 PRELOADED = ("requorum.api", "requorum.hosts.cluster")
 """What the checks of several clusters import once, before they fork."""

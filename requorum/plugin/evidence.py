@@ -20,7 +20,7 @@ import pytest
 
 from requorum.audit.integrity.seal import ALLURE, ALLURE_PAGE, REPORT, SUMMARY, seal_of, write_seal
 from requorum.audit.integrity.sign import KEY_VARIABLE, Signer, SigningError, choose_signer
-from requorum.audit.journal.file import SEAL, JournalError
+from requorum.audit.journal.file import MAX_BYTES, SEAL, JournalError
 from requorum.audit.journal.records import Ended
 from requorum.common import invocation
 from requorum.inventory.ssh_client import home
@@ -28,7 +28,6 @@ from requorum.plugin.alluredir import alluredir_of
 from requorum.plugin.output.layout import labelled
 from requorum.plugin.output.screen import Write, is_brief
 from requorum.run.base_run import BaseRun
-from requorum.run.earlier_runs import MAX_BYTES
 
 RENDERERS = ("requorum.audit.report.render", "requorum.audit.report.allure_page")
 """The modules that are imported late."""
@@ -111,6 +110,7 @@ class Evidence:
 
     def finish(self, ended: Ended) -> None:
         """Write the reports and the seal. `ended` is the result of `with_signer`, which the journal should have by now."""
+        self._enclose_earlier_runs()
         report = self._write_reports()
         try:
             try:
@@ -126,6 +126,18 @@ class Evidence:
             seal = f"This run is NOT sealed: {str(error).rstrip('.')}."
         self._deliver_results()
         self.lines = [labelled("seal", seal), labelled("report", report)]
+
+    def _enclose_earlier_runs(self) -> None:
+        """Copy them only now that the steps have run, so that this cannot delay a repair."""
+        from requorum.audit.report.enclosure import enclose_earlier_runs
+
+        try:
+            enclose_earlier_runs(self._run.folder)
+        except OSError as error:
+            self._warn(
+                f"The earlier runs of this incident were not copied into this run's directory: {error}. "
+                "Keep their directories too."
+            )
 
     def _withdraw_signer(self, ended: Ended, error: Exception) -> Ended:
         """Record that the seal is unsigned after all, and remove the reports that say otherwise. Raises JournalError."""

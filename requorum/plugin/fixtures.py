@@ -6,7 +6,7 @@ from pkgutil import resolve_name
 
 import pytest
 
-from requorum.plugin.deployments import OF_A_HOST, OF_THE_RUN
+from requorum.plugin.deployments import OF_THE_RUN
 from requorum.plugin.state import current_run
 
 
@@ -17,15 +17,11 @@ def target(request: pytest.FixtureRequest) -> str:
 
 
 def _define(name: str, place: str) -> object:
-    def of_a_host(request: pytest.FixtureRequest, target: str) -> object:
-        return resolve_name(place)(current_run(request.config), target)
-
-    def of_the_run(request: pytest.FixtureRequest) -> object:
+    def create(request: pytest.FixtureRequest) -> object:
         return resolve_name(place)(current_run(request.config))
 
-    function = of_a_host if name in OF_A_HOST else of_the_run
-    function.__doc__ = f"See `{place.replace(':', '.')}`."
-    return pytest.fixture(function, name=name)
+    create.__doc__ = f"See `{place.replace(':', '.')}`."
+    return pytest.fixture(create, name=name)
 
 
-globals().update({name: _define(name, place) for name, place in (OF_A_HOST | OF_THE_RUN).items()})
+globals().update({name: _define(name, place) for name, place in OF_THE_RUN.items()})

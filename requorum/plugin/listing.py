@@ -19,12 +19,13 @@ from pathlib import Path
 
 import pytest
 
+from requorum.audit.report.terms import display_name
 from requorum.common.text import visible
 from requorum.plugin import ABORT, LOST, QUORUM, RESTORE, UNDELETE
 from requorum.plugin.output.layout import flatten
-from requorum.plugin.output.terminal import display_name
 from requorum.plugin.scheduling.runner import host_of, step_id, step_of, title_of
 from requorum.plugin.site.nodes import site_of
+from requorum.plugin.site.placement import SITE_LABEL
 from requorum.plugin.steps.definition import ATTRIBUTE, Step
 from requorum.run.roles import LocalRole
 
@@ -102,7 +103,7 @@ def _rows(config: pytest.Config, items: Sequence[pytest.Item]) -> list[_Row]:
         first = same[0]
         step = step_of(first)
         if config.option.inventory:
-            title = title_of(first) + (" (site)" if site_of(first) else "")
+            title = title_of(first).replace(SITE_LABEL, "") + (SITE_LABEL if site_of(first) else "")
             hosts = ", ".join(display_name(host_of(item)) for item in same)
         else:
             title = step.title

@@ -19,10 +19,10 @@ import pytest
 from requorum.audit.journal.records import Mode
 from requorum.common import bundle, invocation
 from requorum.common.decisions import DIFFERENCES, Decisions, parse_size
-from requorum.common.options import DECISIONS, MODE_FLAGS, OPTIONS
+from requorum.common.options import DECISIONS, EXCLUDED, MODE_FLAGS, OPTIONS, UNDELETE_OPTIONS
 from requorum.common.parsing.identity import parse_identity_paths
 from requorum.common.parsing.location import parse_location
-from requorum.common.request import UNDELETE_OPTIONS, Request, UndeleteRequest
+from requorum.common.request import Request, UndeleteRequest
 from requorum.etcd.snapshot import LATEST, RESCUE
 from requorum.inventory import Inventory, InventoryError, find_duplicates, find_misplaced, load
 from requorum.inventory.decisions import DecisionError, resolve_decisions, with_decisions
@@ -62,7 +62,6 @@ _REFUSED = {
     "pastebin": ("--pastebin", "It would publish the names and addresses of your hosts."),
 }
 """Options that are refused in every mode, each with the reason."""
-_RENEWAL_STEPS = "test_expiring_certificates.py"
 _OUTPUT_FILES = {"xmlpath": "--junit-xml", "log_file": "--log-file"}
 """Options that name a file for pytest to write, in some cases only after the last step."""
 _REQUIRED_PLUGINS = (
@@ -329,12 +328,9 @@ def request_of(config: pytest.Config) -> tuple[Request, Inventory]:
     return request, with_decisions(inventory.with_identities(identities), decisions)
 
 
-def _reject_repair_in_restore(config: pytest.Config, flag: str) -> None:
-    option = config.option
-    restores = {"--restore": option.restore, "--rescue": option.rescue, "--to-revision": option.to_revision}
-    for other, value in restores.items():
-        if value:
-            raise DecisionError(f"{flag} cannot be combined with {other}, which makes no repair. Omit one of them.")
+def _find_excluded(config: pytest.Config, name: str) -> str:
+    """Return the first given flag that cannot be combined with an option; empty if there is none."""
+    return next((f"--{other}" for other in EXCLUDED[name] if OPTIONS[other].values_in(config.option)), "")
 
 
 def _typed_decisions(config: pytest.Config) -> Decisions:
@@ -349,9 +345,9 @@ def _typed_decisions(config: pytest.Config) -> Decisions:
     if config.option.abort:
         replaced = ()
         quota = 0
-    if replaced or quota:
-        _reject_repair_in_restore(config, "--replace" if replaced else "--quota")
-        _require_repair_steps(replaced, quota)
+    repair = "replace" if replaced else "quota"
+    if (replaced or quota) and (other := _find_excluded(config, repair)):
+        raise DecisionError(f"--{repair} cannot be combined with {other}, which makes no repair. Omit one of them.")
     differences = tuple(sorted(set(config.option.accept_difference or ())))
     if unknown := [kind for kind in differences if kind not in DIFFERENCES]:
         raise DecisionError(f"--accept-difference needs one of {', '.join(DIFFERENCES)}. Found {quoted(unknown[0])}.")
@@ -359,13 +355,6 @@ def _typed_decisions(config: pytest.Config) -> Decisions:
         f"{option.flag} {value}" for option in DECISIONS for value in option.values_in(config.option)
     )
     return replace(typed, lost=lost, survivor="".join(survivor), replace=replaced, quota=quota, differences=differences)
-
-
-def _require_repair_steps(replace: tuple[str, ...], quota: int) -> None:
-    repairs = (("--replace", replace, bundle.REPLACE_STEPS), ("--quota", quota, bundle.QUOTA_STEPS))
-    for flag, value, file in repairs:
-        if value and not bundle.has_steps(file):
-            raise DecisionError(f"{flag} needs runbook/{file}, which is missing. Update your copy of the runbook.")
 
 
 def _host_names(config: pytest.Config, flag: str) -> tuple[str, ...]:
@@ -390,12 +379,6 @@ def _revision_of(config: pytest.Config) -> str:
             f"--to-revision needs a revision, which is a positive whole number, or `{LATEST}`. Found {quoted(given)}.",
             f"`{invocation.subcommand('history')}` shows the revisions that can be reached. Nothing was changed.",
         )
-    if not bundle.has_steps(bundle.SALVAGE_STEPS):
-        flag = "--rescue" if config.option.rescue else "--to-revision"
-        raise usage_error(
-            f"{flag} needs runbook/{bundle.SALVAGE_STEPS}, which is missing. Update your copy of the runbook.",
-            "Nothing was changed.",
-        )
     return RESCUE if config.option.rescue else given.lstrip("0")
 
 
@@ -404,12 +387,13 @@ def _undelete_of(config: pytest.Config) -> UndeleteRequest | None:
     given = {name: tuple(dict.fromkeys(config.getoption(f"--{name}") or ())) for name in UNDELETE_OPTIONS}
     if config.option.abort or not any(given.values()):
         return None
-    prefixes, namespaces, revisions, backups = given.values()
-    others = ("restore", "to-revision", "rescue", "replace", "quota", "survivor", "fence")
+    prefixes, keys, namespaces, revisions, backups = given.values()
     if empty := [name for name, values in given.items() if "" in values]:
         fault = f"--{empty[0]} is empty. Give it a value."
-    elif not (prefixes or namespaces):
-        fault = "--from-revision and --from-backup need `--undelete PREFIX` or `--undelete-namespace NAME`."
+    elif not (prefixes or keys or namespaces):
+        fault = (
+            "--from-revision and --from-backup need `--undelete PREFIX`, `--undelete-key` or `--undelete-namespace`."
+        )
     elif not (revisions or backups):
         history = invocation.subcommand("history")
         fault = f"An undelete needs `--from-revision N` or `--from-backup SNAPSHOT`. `{history}` shows the revisions."
@@ -419,12 +403,11 @@ def _undelete_of(config: pytest.Config) -> UndeleteRequest | None:
         fault = f"--from-revision needs a positive whole number. Found {quoted(revisions[0])}."
     elif wrong := [name for name in namespaces if not re.fullmatch("[a-z0-9][a-z0-9-]{0,62}", name)]:
         fault = f"--undelete-namespace needs the name of one namespace. Found {quoted(wrong[0])}."
-    elif wrong := [name for name in others if OPTIONS[name].values_in(config.option)]:
-        fault = f"--{wrong[0]} cannot be combined with an undelete, which only writes keys. Omit one of them."
-    elif not (RUNBOOK / "test_undelete.py").is_file():
-        fault = "An undelete needs runbook/test_undelete.py, which is missing. Update your copy of the runbook."
+    elif other := _find_excluded(config, "undelete"):
+        fault = f"{other} cannot be combined with an undelete, which only writes keys. Omit one of them."
     else:
-        return UndeleteRequest(prefixes, namespaces, int("".join(revisions) or 0), os.path.expanduser("".join(backups)))
+        revision = int("".join(revisions) or 0)
+        return UndeleteRequest(prefixes, namespaces, revision, os.path.expanduser("".join(backups)), keys)
     raise usage_error(fault, "Nothing was changed.")
 
 
@@ -432,7 +415,6 @@ def _is_renewal(config: pytest.Config, inventory: Inventory) -> bool:
     """Return whether --renew-certificates is given. An abort ignores it. Raises UsageError."""
     if config.option.abort or not config.option.renew_certificates:
         return False
-    others = ("restore", "to-revision", "rescue", "replace", "survivor", *UNDELETE_OPTIONS)
     if inventory.kind == "statefulset":
         fault = (
             "does not apply to a StatefulSet. Renew the certificates in the Secret or volume that the pods mount, "
@@ -443,10 +425,8 @@ def _is_renewal(config: pytest.Config, inventory: Inventory) -> bool:
             "does not apply to k3s or RKE2, which renew their own certificates when they start. "
             "Restart the service on one server at a time."
         )
-    elif given := [name for name in others if OPTIONS[name].values_in(config.option)]:
-        fault = f"cannot be combined with --{given[0]}. Renew the certificates in a run of their own."
-    elif not bundle.has_steps(_RENEWAL_STEPS):
-        fault = f"needs runbook/{_RENEWAL_STEPS}, which is missing. Update your copy of the runbook."
+    elif other := _find_excluded(config, "renew-certificates"):
+        fault = f"cannot be combined with {other}. Renew the certificates in a run of their own."
     else:
         return True
     raise usage_error(f"--renew-certificates {fault}", "Nothing was changed.")
@@ -456,19 +436,12 @@ def _is_defragmentation(config: pytest.Config, inventory: Inventory) -> bool:
     """Return whether --defragment is given. An abort ignores it. Raises UsageError."""
     if config.option.abort or not config.option.defragment:
         return False
-    others = ["restore", "to-revision", "rescue", "renew-certificates", *UNDELETE_OPTIONS]
-    others += [option.name for option in DECISIONS]
     if inventory.kind not in ("hosts", "statefulset"):
-        fault = (
-            "does not apply to k3s or RKE2, which defragment their database when they start. "
-            "Restart the service on one server at a time."
-        )
-    elif given := [name for name in others if OPTIONS[name].values_in(config.option)]:
-        fault = f"cannot be combined with --{given[0]}. Defragment in a run of its own."
+        fault = "does not apply to k3s or RKE2. A check prints the commands once a database is nearly full."
+    elif other := _find_excluded(config, "defragment"):
+        fault = f"cannot be combined with {other}. Defragment in a run of its own."
     elif config.option.preconditions:
         fault = "cannot be combined with --preconditions. A plan checks the same conditions, and changes nothing."
-    elif not bundle.can_defragment():
-        fault = f"needs a newer runbook/{bundle.QUOTA_STEPS}. Update your copy of the runbook."
     else:
         return True
     raise usage_error(f"--defragment {fault}", "Nothing was changed.")

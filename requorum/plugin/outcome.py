@@ -27,6 +27,7 @@ from requorum.etcd.tls.certificates import NO_CERTIFICATES
 from requorum.plugin.cluster import cluster_of
 from requorum.plugin.output.layout import unique
 from requorum.plugin.run_hooks import hooks_of
+from requorum.plugin.steps.step import NOT_COMPARED
 from requorum.run.base_run import BaseRun
 from requorum.run.diagnosis import Diagnosis
 from requorum.run.performance.findings import Performance
@@ -179,8 +180,17 @@ def outcome(run: BaseRun, final: Diagnosis | None, *, stopped: bool, refused: st
         answer = ["None of the selected steps applies to this cluster in its current state.", UNCHANGED]
     elif run.mode == "checks" and total.skipped and not total.passed:
         result, code, answer = run.mode, NONE_CHOSEN, ["Every selected check was skipped.", UNCHANGED]
+    elif run.mode == "checks" and any(reason.startswith(NOT_COMPARED) for _, reason in total.skipped):
+        result, code = run.mode, NONE_CHOSEN
+        answer = ["No check failed, but it is unknown whether the members have the same data.", UNCHANGED]
+    elif run.mode == "checks" and _is_skipped_for_fault(first, total):
+        result, code = run.mode, NONE_CHOSEN
+        answer = ["No check failed, but some were skipped, and the cluster has a fault.", UNCHANGED]
     elif not run.changes:
-        result, code, answer = run.mode, DONE, [_dry_run(run, total), UNCHANGED, *_remarks(run)]
+        if run.mode == "plan" and not run.acts and first is not None and first.missing:
+            awaits = cluster_of(run).describe_awaited(first, first.missing)
+        result, code = run.mode, DONE
+        answer = [*(awaits or [_dry_run(run, total)]), UNCHANGED, *_remarks(run)]
         answer += _empty_store_warning(first)
     elif final is None:
         result, code = success, DONE
@@ -201,6 +211,7 @@ def outcome(run: BaseRun, final: Diagnosis | None, *, stopped: bool, refused: st
             result, code, answer = "failed", FAILED, count
         answer = [*dangers, *answer]
     inherited_tasks = [] if result == "aborted" else total.inherited_tasks  # A rollback ends the recovery's tasks.
+    bump = run.bump.amount if result == "recovered" and run.bump else None
     return Ended(
         result=result,
         exit=code,
@@ -211,9 +222,28 @@ def outcome(run: BaseRun, final: Diagnosis | None, *, stopped: bool, refused: st
         writable_at=total.writable_at,
         answer="\n".join(answer),
         awaits="\n".join(awaits),
-        by_hand=unique([*inherited_tasks, *total.manual_tasks]),
-        bump=run.bump.amount if result == "recovered" and run.bump else None,
+        by_hand=without_obsolete(unique([*inherited_tasks, *total.manual_tasks]), run.journal, bump or 0),
+        bump=bump,
     )
+
+
+def without_obsolete(tasks: Sequence[str], journal: Journal, bump: int) -> tuple[str, ...]:
+    """Return the tasks that still apply once the journal's run has ended with this bump. Raises JournalError."""
+    if not tasks:
+        return ()
+    # Imported late, because every run and every worker imports this module at its start.
+    from requorum.audit.report.builder import build_report
+    from requorum.audit.report.tasks import find_obsolete_tasks
+
+    obsolete = find_obsolete_tasks(build_report(journal.entries()), bump)
+    return tuple(task for task in tasks if task not in obsolete)
+
+
+def _is_skipped_for_fault(diagnosis: Diagnosis | None, total: Tally) -> bool:
+    """Return whether a fault may be why a check was skipped, whichever check it is."""
+    if diagnosis is None or all(reason == NO_CERTIFICATES for _, reason in total.skipped):
+        return False
+    return diagnosis.verdict is not Verdict.HEALTHY or bool(diagnosis.problems or diagnosis.missing)
 
 
 def _is_serving(diagnosis: Diagnosis) -> bool:

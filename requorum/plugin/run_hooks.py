@@ -22,6 +22,10 @@ class RunHooks:
     def register_plugins(self, config: pytest.Config) -> None:
         """Register any further plugins, in each process of the run."""
 
+    def count_fetched_bytes(self) -> int:
+        """Return the room that the run's copies will need on the control node."""
+        return 0
+
     def run_early_steps(self, config: pytest.Config) -> bool:
         """Run any steps that precede the confirmation, and return whether they have passed."""
         return True

@@ -1,4 +1,7 @@
-"""The signals that stop a run cleanly: Ctrl-C, SIGTERM, and the SIGHUP that follows a dropped SSH session."""
+"""The signals that stop a run cleanly: Ctrl-C, SIGTERM, and the SIGHUP that follows a dropped SSH session.
+
+A confirmed run ignores SIGHUP, because nobody would be there to resume it.
+"""
 
 from __future__ import annotations
 
@@ -12,13 +15,11 @@ from contextlib import suppress
 from types import FrameType
 from typing import NoReturn
 
+from requorum.audit.stdout import DESCRIPTORS
+
 NUMBERS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
 STOP_SIGNALS = "Ctrl-C, SIGTERM or SIGHUP"
 """The signals, for messages."""
-
-_DESCRIPTORS = range(1024)
-"""Not every system can list the open descriptors. The terminal's are opened early, so their numbers are low."""
-
 
 terminated = threading.Event()
 """It is set by SIGTERM, whose sender wants the process to end soon and cannot answer a question."""
@@ -36,8 +37,8 @@ def ignore() -> None:
         signal.signal(number, signal.SIG_IGN)
 
 
-def leave_hang_up_to_controller() -> None:
-    """Ignore SIGHUP in a worker, so that its step finishes. The controller ends the run."""
+def ignore_hang_up() -> None:
+    """Go on if the terminal closes. The programs that are started from now on inherit that."""
     signal.signal(signal.SIGHUP, signal.SIG_IGN)
 
 
@@ -56,7 +57,7 @@ def detach_from_terminals() -> None:
     All descriptors are checked because pytest keeps a copy of its own for when it stops capturing.
     """
     null = os.open(os.devnull, os.O_RDWR)
-    for descriptor in _DESCRIPTORS:
+    for descriptor in DESCRIPTORS:
         if _is_terminal(descriptor) or _is_revoked(descriptor):
             os.dup2(null, descriptor)
 

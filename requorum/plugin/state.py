@@ -2,11 +2,8 @@
 
 from __future__ import annotations
 
-import sys
-
 import pytest
 
-from requorum import _compat
 from requorum.run.base_run import BaseRun
 
 RUN = pytest.StashKey[BaseRun]()
@@ -18,6 +15,3 @@ def current_run(config: pytest.Config) -> BaseRun:
     if run is None:
         raise pytest.UsageError("Steps run only with `pytest runbook/` or `pytest checks/`, and need an inventory.")
     return run
-
-
-_compat.add_run_of(sys.modules[__name__])

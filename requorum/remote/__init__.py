@@ -17,28 +17,3 @@ from requorum.remote.recording import filtered, harmless
 from requorum.remote.redact import redact
 from requorum.remote.result import CommandEnded, Output, Result
 from requorum.remote.temp_dir import CONTROL_NODE_LABEL, LocalDiskFullError, temp_directory
-from requorum.remote.testinfra import testinfra_host
-
-__all__ = [
-    "CONTROL_NODE_LABEL",
-    "ChangedHostKeyError",
-    "CommandEnded",
-    "ConnectionLostError",
-    "DeadlineError",
-    "LocalDiskFullError",
-    "LocalRunner",
-    "LoginRefusedError",
-    "Output",
-    "Remote",
-    "RemoteError",
-    "Result",
-    "SudoRefusedError",
-    "UnexpectedOutputError",
-    "UnknownHostKeyError",
-    "UnreachableError",
-    "filtered",
-    "harmless",
-    "redact",
-    "temp_directory",
-    "testinfra_host",
-]

@@ -16,7 +16,7 @@ from paramiko.common import cMSG_USERAUTH_REQUEST
 
 from requorum.common.parsing.urls import in_url
 from requorum.remote import certificate, credentials
-from requorum.remote.credentials import SSH_PASSWORD_VARIABLE, Secret
+from requorum.remote.credentials import JUMP_PASSWORD_VARIABLE, SSH_PASSWORD_VARIABLE, Secret
 from requorum.remote.endpoint import Endpoint
 from requorum.remote.errors import LoginRefusedError
 from requorum.remote.keys import Offer, SigningKey, offers
@@ -61,13 +61,19 @@ class _Login:
         if failure and not self._methods:
             self._tried.append(f"the host did not start the login ({failure})")
         self._try_keys()
-        password = credentials.current().ssh_password
+        given = credentials.current()
+        password = given.jump_password if self._endpoint.is_jump else given.ssh_password
         if password and self._password_method:
             if not transport.is_active() and self._has_tried_keys and not self._is_partial:
                 raise OutOfAttemptsError
             self._try_password(password)
             if self._is_partial and not self._has_tried_keys:  # AuthenticationMethods may put the password first
                 self._try_keys()
+        elif self._password_method and self._endpoint.is_jump:
+            self._advice.append(
+                "The jump host also offers password login, but the hosts' password is not sent to it. "
+                f"To give its password, run:\nread -rs {JUMP_PASSWORD_VARIABLE}; export {JUMP_PASSWORD_VARIABLE}"
+            )
         elif self._password_method:
             self._advice.append(
                 f"The host also offers password login. To use it, add --ask-pass or set {SSH_PASSWORD_VARIABLE}."
@@ -178,9 +184,8 @@ class _Login:
             self._tried.append(
                 f"the password was refused ({failure}); it was tried once, so that the account is not locked"
             )
-            self._advice.append(
-                f"Run the command again with the right password (--ask-pass or {SSH_PASSWORD_VARIABLE})."
-            )
+            source = JUMP_PASSWORD_VARIABLE if self._endpoint.is_jump else f"--ask-pass or {SSH_PASSWORD_VARIABLE}"
+            self._advice.append(f"Run the command again with the right password ({source}).")
         elif failure:
             self._tried.append(f"the password login did not complete ({failure})")
 
@@ -193,7 +198,9 @@ class _Login:
         if endpoint.jumps:
             words += ["-J", ",".join(f"{hop.user}@{in_url(hop.address)}:{hop.port}" for hop in endpoint.jumps)]
         test = shlex.join([*words, f"{endpoint.user}@{endpoint.address}", "true"])
-        check = f"Check `user:` and `identity_file:` in the inventory. Test the login with:\n{test}"
+        check = (
+            f"Check the user and the key (`user:` and `identity_file:` in an inventory). Test the login with:\n{test}"
+        )
         return LoginRefusedError(
             endpoint.host,
             expected=f"a login as {endpoint.user} at {endpoint.address} port {endpoint.port}",

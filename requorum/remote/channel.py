@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import hashlib
 import os
 import threading
 from collections.abc import Callable, Iterator
@@ -110,22 +109,6 @@ class CappedBuffer:
     @property
     def truncated(self) -> bool:
         return self._size > self._cap
-
-
-class Digest:
-    def __init__(self, write: Callable[[bytes], object]) -> None:
-        self._write = write
-        self._hash = hashlib.sha256()
-        self.size = 0
-
-    def write(self, data: bytes) -> None:
-        self._write(data)
-        self._hash.update(data)
-        self.size += len(data)
-
-    @property
-    def sha256(self) -> str:
-        return self._hash.hexdigest()
 
 
 class Marked:

@@ -14,15 +14,15 @@ from pathlib import Path
 from typing import BinaryIO
 
 from requorum.common import progress
+from requorum.common.files import Digest, atomic_file
+from requorum.common.trial import forbid_in_trial
 from requorum.remote import lock as hostlock
 from requorum.remote import openssh, sudo_log
 from requorum.remote import script as wire
-from requorum.remote.atomic_file import atomic_file
 from requorum.remote.channel import (
     NOISE_BYTES,
     CappedBuffer,
     Connection,
-    Digest,
     Marked,
     Session,
     SessionLimitError,
@@ -41,6 +41,7 @@ from requorum.remote.errors import (
     LoginShellError,
     NoSessionError,
     RemoteError,
+    SudoLogError,
     SudoRefusedError,
     UnreachableError,
 )
@@ -145,6 +146,7 @@ class Remote:
         self._reclaim_script: Callable[[], str] | None = None
         self._was_disconnected = False
         self._has_openssh_failed = False
+        self._has_other_shell = False
 
     @property
     def is_far(self) -> bool:
@@ -197,7 +199,13 @@ class Remote:
         try:
             return pool.open_session(self._connect_seconds, is_held=is_held)
         except SessionLimitError as error:
-            raise no_session_error(self.name, str(error)) from None
+            reason = "sshd accepts the login, but refuses a session for the command"
+            if str(error):
+                reason += f"; a further login failed: {error}"
+            advice = (
+                "Set MaxSessions to 2 or more in the host's sshd_config, reload sshd, and run the same command again."
+            )
+            raise NoSessionError(self.name, expected="an SSH session", found=reason, advice=advice) from None
 
     def _open_held_session(self, pool: SessionPool) -> Session:
         try:
@@ -227,7 +235,7 @@ class Remote:
         err = Marked(mark, stderr)
         try:
             with Sudo(self.host) as sudo:
-                command = wire.hold(script, mark=mark, sudo=sudo.is_used, ask=sudo.may_ask)
+                command = self._for_login_shell(wire.hold(script, mark=mark, sudo=sudo.is_used, ask=sudo.may_ask))
                 dialog = sudo.dialog(mark, out, err)
                 for _ in channel.relay(command, out, err, wire.LOCK_SECONDS + GRACE_SECONDS):
                     if dialog is not None:
@@ -419,6 +427,7 @@ class Remote:
         self, call: _Call, sinks: Callable[[], tuple[Sink, Sink]], shown: Callable[[], tuple[str, str]]
     ) -> _Exit:
         """Execute the call and report it to `on_command` whatever happens. Raises DeadlineError on a timeout."""
+        forbid_in_trial()
         began = time.monotonic()
         try:
             ended = self._execute(call, sinks)
@@ -470,14 +479,20 @@ class Remote:
         pool.close()
 
     def _read_sudo_log(self) -> sudo_log.SudoLog:
-        """Return what sudo can record. The first call asks the host, and warns if data cannot be kept out of the log."""
+        """Return what sudo can record. The first call asks the host.
+
+        Raises SudoLogError if data cannot be kept out of the log, unless the operator has accepted that.
+        """
         if self._sudo_log is None:
             call = _Call("#: find out what sudo records", sudo_log.PROBE, 30, b"\n", route=sudo_log.Route())
             stdout = CappedBuffer(NOISE_BYTES)
             self._execute_with_retry(call, lambda: (stdout.emptied(), CappedBuffer(0)))
             log = sudo_log.parse(as_text(stdout.data))
-            if warning := log.warning(self.name):
-                progress.warn(warning)
+            if exposure := log.describe_exposure():
+                if os.environ.get(sudo_log.ACCEPT_VARIABLE) != "accept":
+                    expected = "a way to transfer data that sudo does not record"
+                    raise SudoLogError(self.name, expected=expected, found=exposure, advice=sudo_log.ADVICE)
+                progress.warn(f"{self.name}: {exposure}.")
             self._sudo_log = log
         return self._sudo_log
 
@@ -486,7 +501,8 @@ class Remote:
         if uses_sudo(self.host):
             _, stdin = self.etcd_login.attach(call.script, call.stdin)
             log = self._read_sudo_log()
-            route = log.route(has_input=bool(stdin or call.file), has_private_output=call.has_private_output)
+            has_input = bool(stdin or call.file) or wire.UNLISTED in call.script
+            route = log.route(has_input=has_input, has_private_output=call.has_private_output)
             call = replace(call, route=route)
         return self._execute_with_retry(call, sinks)
 
@@ -575,13 +591,14 @@ class Remote:
             route=call.route,
         )
         wait = call.seconds + wire.KILL_SECONDS + GRACE_SECONDS + (wire.LOCK_SECONDS if call.change else 0)
-        return command, stdin, wait
+        return self._for_login_shell(command), stdin, wait
 
     def _attempt(self, call: _Call, stdout: Sink, stderr: Sink) -> _Exit:
         reports = Reports(self.name, stderr)
         out = Marked(call.mark, reports.counting(stdout))
         err = Marked(call.mark, reports)
         sudo = Sudo(self.host)
+        was_encoded = self._has_other_shell
         command, stdin, wait = self._wrap(call, sudo)
         dialog = sudo.dialog(call.mark, out, err, needs_line=call.route is not None and call.route.input)
         pool = self._connected()
@@ -621,14 +638,19 @@ class Remote:
                 raise lock_lost_error(self.name, other_run)
             if call.change and ended.exit == 1 and ended.seconds >= wire.LOCK_SECONDS:
                 raise busy_error(self.name)
-            self._refuse_other_shell(pool)
+            if not was_encoded and (self._has_other_shell or self._is_other_shell(pool)):
+                self._has_other_shell = True
+                return self._attempt(call, stdout, stderr)
             raise explain_start_failure(self.host, ended.exit, output, pool.first.user)
         return ended
 
-    def _refuse_other_shell(self, pool: SessionPool) -> None:
-        """Raise LoginShellError if the login shell is fish or a C shell, whose own errors quote pages of the command."""
+    def _for_login_shell(self, command: str) -> str:
+        return wire.for_any_shell(command) if self._has_other_shell else command
+
+    def _is_other_shell(self, pool: SessionPool) -> bool:
+        """Ask the host whether the login shell is fish or a C shell. Those reject a POSIX command line as a whole."""
         if self.host.is_local:
-            return
+            return False
         stdout = CappedBuffer(NOISE_BYTES)
         with suppress(SessionLostError, SessionRefusedError, SessionLimitError):
             session = pool.open_session(self._connect_seconds)
@@ -637,22 +659,7 @@ class Remote:
                 execute(session, command, b"", stdout=stdout, stderr=CappedBuffer(0), seconds=GRACE_SECONDS)
             finally:
                 pool.release(session)
-        if shell := _OTHER_SHELL.search(as_text(stdout.data)):
-            user = pool.first.user
-            raise LoginShellError(
-                self.name,
-                expected="a POSIX login shell, such as bash, dash or zsh",
-                found=f"the login shell of {user} is {shell[1]}, which Requorum does not support",
-                advice=f"Set another `ssh.user` in the inventory, or run this on the host as root:\nusermod -s /bin/bash {user}",
-            )
-
-
-def no_session_error(host: str, login_failure: str) -> NoSessionError:
-    reason = "sshd accepts the login, but refuses a session for the command"
-    if login_failure:
-        reason += f"; a further login failed: {login_failure}"
-    advice = "Set MaxSessions to 2 or more in the host's sshd_config, reload sshd, and run the same command again."
-    return NoSessionError(host, expected="an SSH session", found=reason, advice=advice)
+        return bool(_OTHER_SHELL.search(as_text(stdout.data)))
 
 
 def not_started(host: str, reason: str, advice: str) -> RemoteError:
@@ -679,7 +686,7 @@ def busy_error(host: str) -> RemoteError:
 def explain_start_failure(host: Host, exit_code: int, output: str, user: str) -> RemoteError:
     """Return the error that fits the wrapper's output: sudo refused, or the shell lacks something."""
     if uses_sudo(host) and _NO_SUDO.search(output):
-        advice = "Install sudo on the host, or log in as root (`ssh: {user: root, sudo: false}` in the inventory)."
+        advice = "Install sudo on the host, or log in as root."
         if host.is_local:
             advice = "Run Requorum as root, or install sudo."
         return SudoRefusedError(host.name, expected="sudo on the host", found=output, advice=advice)
@@ -699,5 +706,6 @@ def explain_start_failure(host: Host, exit_code: int, output: str, user: str) ->
         if host.is_local:
             advice += "\nOr run Requorum itself as root."
         return SudoRefusedError(host.name, expected=expected, found=output, advice=advice)
-    advice = f"Log in as {user} and check that the login shell is a POSIX shell and that bash, timeout and flock exist."
-    return not_started(host.name, f"exit code {exit_code} before it started: {output}", advice)
+    advice = f"Log in as {user} and check that the login shell runs commands, and that bash, timeout and flock exist."
+    reason = f"exit code {exit_code} before it started: {output}"
+    return LoginShellError(host.name, expected="the command to start", found=reason, advice=advice)

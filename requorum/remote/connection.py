@@ -134,12 +134,12 @@ def _dial(endpoint: Endpoint, seconds: float, waiting: Waiting) -> socket.socket
         sock = _open_socket(endpoint, seconds, waiting)
     except socket.gaierror as error:
         reason = f"the name {endpoint.address!r} does not resolve ({error.strerror})"
-        advice = "If the host still exists, correct its name or give it an `address:` in the inventory."
+        advice = "If the host still exists, correct its name or give its address (`address:` in an inventory)."
         raise _unreachable(endpoint, reason, advice, UnresolvedError) from None
     except ConnectionRefusedError:
         reason = f"{where} refuses connections"
         advice = (
-            "The host is up, but nothing listens on that port. Check `port:` in the inventory.\n"
+            "The host is up, but nothing listens on that port. Check the port (`port:` in an inventory).\n"
             "On the host's console, run:\nsystemctl status sshd"
         )
         raise _unreachable(endpoint, reason, advice, PortClosedError) from None

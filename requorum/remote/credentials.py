@@ -9,7 +9,9 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 SSH_PASSWORD_VARIABLE = "REQUORUM_SSH_PASSWORD"
+JUMP_PASSWORD_VARIABLE = "REQUORUM_JUMP_PASSWORD"
 BECOME_PASSWORD_VARIABLE = "REQUORUM_BECOME_PASSWORD"
+PASSWORD_VARIABLES = (SSH_PASSWORD_VARIABLE, BECOME_PASSWORD_VARIABLE, JUMP_PASSWORD_VARIABLE)
 
 
 class CredentialsError(Exception):
@@ -31,6 +33,8 @@ class Credentials:
 
     ssh_password: Secret | None = None
     become_password: Secret | None = None
+    jump_password: Secret | None = None
+    """A jump host may have other administrators, so it never gets the hosts' password."""
     passphrases: dict[Path, Secret] = field(default_factory=dict)
     """By key file."""
     etcd_passwords: dict[str, Secret] = field(default_factory=dict)
@@ -64,10 +68,11 @@ def collect(*, ask_pass: bool = False, ask_become_pass: bool = False) -> None:
 
     The variables are removed from the environment. Call this before starting any child process.
     """
-    given = {name: os.environ.pop(name, "") for name in (SSH_PASSWORD_VARIABLE, BECOME_PASSWORD_VARIABLE)}
-    ssh, become = (_from_variable(name, value) for name, value in given.items())
+    given = {name: os.environ.pop(name, "") for name in PASSWORD_VARIABLES}
+    ssh, become, jump = (_from_variable(name, value) for name, value in given.items())
     _current.ssh_password = ssh or _current.ssh_password
     _current.become_password = become or _current.become_password
+    _current.jump_password = jump or _current.jump_password
     if ask_pass:
         _current.ssh_password = _ask_password("SSH password: ", "--ask-pass", SSH_PASSWORD_VARIABLE, None)
     if ask_become_pass:

@@ -50,6 +50,7 @@ class Endpoint:
     proxy_command: str | None = None
     jumps: tuple[Endpoint, ...] = ()
     """The jump hosts on the route, in order."""
+    is_jump: bool = False
 
     @property
     def names(self) -> tuple[str, ...]:
@@ -127,7 +128,7 @@ def _endpoint(settings: Settings) -> Endpoint:
         agent_name=agent_name,
         use_keys=settings.get("pubkeyauthentication") not in ("false", "no"),
         proxy_command=_expand(command, settings) if command and command != "none" else None,
-        jumps=tuple(map(_endpoint, settings.jumps)),
+        jumps=tuple(replace(_endpoint(jump), is_jump=True) for jump in settings.jumps),
     )
 
 

@@ -4,6 +4,13 @@ from __future__ import annotations
 
 from functools import partial
 
+_DISK_ERRORS = ("Input/output error", "I/O error", "Structure needs cleaning", "Bad message")
+
+
+def has_disk_error(output: str) -> bool:
+    """Return whether a command's output has one of the kernel's errors for a failing disk or file system."""
+    return any(error in output for error in _DISK_ERRORS)
+
 
 class AdvisedError(Exception):
     """An error whose `advice` tells the operator what to do."""
@@ -33,6 +40,11 @@ class RemoteError(Exception):
     def __str__(self) -> str:
         return f"{self.host}: expected {self.expected}; found {self.found}. Next: {self.advice}"
 
+    @property
+    def may_be_disk_fault(self) -> bool:
+        """Whether the command hung or met a disk error. Any other failure says nothing about the host's disks."""
+        return isinstance(self, DeadlineError) or has_disk_error(self.found)
+
     def __reduce__(self) -> tuple[object, tuple[str]]:
         # xdist pickles exceptions between processes, and default pickling cannot pass keyword-only arguments.
         create = partial(type(self), expected=self.expected, found=self.found, advice=self.advice, jump=self.jump)
@@ -60,7 +72,7 @@ class NoSessionError(LoginRefusedError):
 
 
 class LoginShellError(RemoteError):
-    """The user's login shell is not a POSIX shell. Nothing was run."""
+    """The login works, but the user's shell did not start the command. Nothing was run."""
 
 
 class UnknownHostKeyError(RemoteError):
@@ -73,6 +85,10 @@ class ChangedHostKeyError(RemoteError):
 
 class SudoRefusedError(RemoteError):
     """The user cannot run the command as root, or not with the given password. The command did not start."""
+
+
+class SudoLogError(RemoteError):
+    """sudo may record the data that a command carries, and the operator has not accepted that. The command did not start."""
 
 
 class DeadlineError(RemoteError):

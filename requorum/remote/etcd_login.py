@@ -11,6 +11,7 @@ import os
 from collections.abc import Iterable
 from dataclasses import dataclass
 
+from requorum.common.parsing.text_file import NotTextError, decode_text
 from requorum.inventory import EtcdAuth
 from requorum.remote import credentials
 from requorum.remote.credentials import CredentialsError, Secret
@@ -65,11 +66,15 @@ def _read_password(auth: EtcdAuth) -> Secret:
         try:
             with auth.password_file.open("rb") as file:
                 content = Secret(file.read(_MAX_BYTES + 1))
+            if len(content) <= _MAX_BYTES:  # A longer file was read only in part, and is refused below.
+                content = Secret(decode_text(content).encode())
         except OSError as error:
             raise CredentialsError(f"{subject} cannot be read on the control node: {error.strerror}.") from None
+        except NotTextError as error:
+            raise CredentialsError(f"{subject} cannot be read: {error}.") from None
     password = Secret(content.rstrip(b"\r\n"))
     if not password:
         raise CredentialsError(f"{subject} is empty. It must contain the password.")
-    if len(content) > _MAX_BYTES or password.count(b"\n") or password.count(b"\0"):
+    if len(content) > _MAX_BYTES or password.count(b"\n"):
         raise CredentialsError(f"{subject} is not one short line of text. It must contain the password alone.")
     return password

@@ -21,6 +21,7 @@ import paramiko
 from cryptography.exceptions import InvalidSignature, UnsupportedAlgorithm
 from cryptography.hazmat.primitives.serialization import SSHCertificate, SSHCertificateType
 
+from requorum.common.parsing.text_file import NotTextError, decode_text
 from requorum.remote import certificate
 from requorum.remote.endpoint import Endpoint
 from requorum.remote.errors import ChangedHostKeyError, RemoteError, UnknownHostKeyError
@@ -81,7 +82,7 @@ def _matches(patterns: str, name: str) -> bool:
 
 def _keys(file: Path, name: str) -> Iterable[KnownKey]:
     try:
-        lines = file.read_text(encoding="utf-8", errors="replace").splitlines()
+        lines = file.read_text(encoding="utf-8-sig", errors="replace").splitlines()
     except FileNotFoundError:
         return  # the default files need not exist; the inventory has checked the one it names
     for number, line in enumerate(lines, start=1):
@@ -206,8 +207,9 @@ def _revocation(endpoint: Endpoint, known: KnownKeys, presented: bytes, blobs: s
         if data.startswith(_KRL_MAGIC):
             is_revoked = _is_in_krl(file, presented)
         else:
-            is_revoked = any(certificate.from_line(line) in blobs for line in data.splitlines())
-    except (OSError, subprocess.SubprocessError) as error:
+            lines = decode_text(data).encode().splitlines()
+            is_revoked = any(certificate.from_line(line) in blobs for line in lines)
+    except (OSError, NotTextError, subprocess.SubprocessError) as error:
         raise RemoteError(
             endpoint.host,
             expected=f"a readable list of revoked host keys in {file}",

@@ -10,6 +10,7 @@ from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 
+from requorum.common.waiting import wait_out
 from requorum.remote.control_lock import try_lock
 from requorum.remote.errors import RemoteError
 
@@ -28,14 +29,13 @@ def share_slots(directory: Path) -> None:
 @contextmanager
 def shared_slot(gateway: str, seconds: float) -> Iterator[None]:
     """Hold one of the login slots that several processes have for a gateway. After `seconds`, go on without one."""
-    deadline = time.monotonic() + seconds
     with ExitStack() as stack:
         with suppress(OSError):  # without the files, there is no limit
             name = hashlib.sha256(gateway.encode(errors="replace")).hexdigest()[:16]
             paths = [_slots / f"login-{name}-{number}" for number in range(MAX_LOGINS)] if _slots else []
             files = [stack.enter_context(path.open("ab")) for path in paths]
-            while files and not any(try_lock(file, fcntl.LOCK_EX) for file in files) and time.monotonic() < deadline:
-                time.sleep(0.02)
+            if files:
+                wait_out(lambda: not any(try_lock(file, fcntl.LOCK_EX) for file in files), seconds, interval=0.02)
         yield
 
 

@@ -15,10 +15,12 @@ import threading
 import time
 import weakref
 from collections.abc import Iterator
+from concurrent import futures
 from contextlib import suppress
 from itertools import chain
 from typing import IO, BinaryIO
 
+from requorum.common.threads import start_daemon
 from requorum.inventory.model import Host
 from requorum.inventory.this_machine import describe_mismatch
 from requorum.remote.channel import CHUNK, SessionLostError, SessionRefusedError, Sink, read_blocks
@@ -67,8 +69,6 @@ class LocalSession:
         self._is_closed = False
         self._input: IO[bytes] | None = None
         self._outputs: list[IO[bytes]] = []
-        self._ended = threading.Event()
-        self._exit_code = -1
 
     def _start(self, command: str) -> None:
         if self._is_closed:
@@ -83,12 +83,7 @@ class LocalSession:
             advice = "Check this machine's free memory and its limits on processes and open files."
             raise SessionRefusedError(f"/bin/sh cannot be started: {error}", advice) from None
         self._input, self._outputs = process.stdin, [pipe for pipe in (process.stdout, process.stderr) if pipe]
-
-        def reap() -> None:
-            self._exit_code = process.wait()
-            self._ended.set()
-
-        threading.Thread(target=reap, daemon=True).start()
+        self._exit_code = start_daemon(process.wait)
 
     def relay(self, command: str, stdout: Sink, stderr: Sink, seconds: float) -> Iterator[None]:
         with self._lock:
@@ -135,11 +130,11 @@ class LocalSession:
                     return
 
     def wait(self, seconds: float) -> int:
-        if not self._ended.wait(seconds):
+        if not futures.wait([self._exit_code], seconds).done:
             raise SessionLostError(f"no exit code in {seconds:g} s", timed_out=True)
-        if self._exit_code < 0:
-            raise SessionLostError(f"signal {-self._exit_code} ended the shell that started the command")
-        return self._exit_code
+        if (code := self._exit_code.result()) < 0:
+            raise SessionLostError(f"signal {-code} ended the shell that started the command")
+        return code
 
     def close(self) -> None:
         with self._lock:

@@ -24,9 +24,7 @@ PASSPHRASE_TRIES = 3
 
 
 class _PassphraseNeededError(Exception):
-    def __init__(self, file: Path) -> None:
-        super().__init__(file)
-        self.file = file
+    """Its argument is the key file."""
 
 
 def prepare_logins(hosts: Sequence[Host]) -> None:
@@ -83,7 +81,7 @@ def _next_needed(endpoints: Sequence[Endpoint], skipped: frozenset[Path]) -> Pat
                 connect(endpoint, CONNECT_SECONDS, on_locked=stop_at).close()
                 result = True
         except _PassphraseNeededError as needed:
-            result = needed.file
+            [result] = needed.args
         except RemoteError as error:
             result = isinstance(error, LoginRefusedError)
         finally:

@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections.abc import Callable
 from dataclasses import dataclass, field
 
+from requorum.audit.journal.records import CommandRan
+
 
 def as_text(data: bytes) -> str:
     r"""Decode UTF-8. Invalid bytes are shown as ``\xff``, so that nothing is lost or guessed."""
@@ -50,6 +52,9 @@ class CommandEnded:
     stdout: str
     stderr: str
     change: bool
+
+    def as_record(self, step: str) -> CommandRan:
+        return CommandRan(step, self.host, self.command, self.exit, self.milliseconds, self.stdout, self.stderr)
 
 
 OnCommand = Callable[[CommandEnded], None]

@@ -5,7 +5,7 @@ root's shell are unset. The umask is 022, because a stricter one would hide new 
 creates secrets sets its own. The host enforces the deadline with `timeout` and kills all children too, because closing
 an SSH channel leaves a command running.
 
-The login shell parses the command line, so it must be a POSIX shell. Anything its profile prints is discarded.
+The login shell parses the command line, which `for_any_shell` encodes for fish and csh. What a profile prints is discarded.
 """
 
 from __future__ import annotations
@@ -29,10 +29,16 @@ LOCK = hostlock.PATH
 LOCK_SECONDS = hostlock.WAIT_SECONDS
 KILL_SECONDS = 5  # between SIGTERM and SIGKILL
 ARGUMENT_BYTES = 96 * 1024  # Linux refuses a single argument of 128 KiB
+LINE_BYTES = 90 * 1024  # the longest command line, which stays below that limit in base64
+WORD_BYTES = 1000  # csh refuses longer words
 STREAM_BYTES = 8 * 1024 * 1024  # the cap on each stream of a command in a batch
 
 UNLISTED = "# This script stays out of the process list.\n"
-"""For a script that runs an operator's command, which may be a `pkill -f` that matches the script's own text."""
+"""Makes a script travel as standard input, where neither `ps` nor sudo's log shows it.
+
+It is for a script with the content of an operator's file. It is also for one that runs an operator's command, which may
+be a `pkill -f` that matches the script's own text.
+"""
 
 PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 
@@ -47,6 +53,16 @@ _UNSET = 'unset GREP_OPTIONS "${!ETCDCTL_@}" {http,https,all}_proxy {HTTP,HTTPS,
 _GUARD = (
     "exec 3<&0; LC_ALL=C %s <&3 3<&- & p=$!; exec 3<&-; wait $p; r=$?; "
     "[ $r != 124 ] || kill -s KILL -- -$p 2>/dev/null; exit $r"
+)
+
+# csh cannot parse a command line of several lines, but goes on to the next one. For bash, this is only an argument of `:`.
+_STOP_CSH = ': "\nexec false\n"; '
+
+# A connection that drops leaves only the beginning of a script, which must not run. With LC_ALL=C, bash counts bytes.
+_READ_SCRIPT = (
+    "rq_script=$(head -c %(size)d); "
+    '[ ${#rq_script} = %(size)d ] || { echo "requorum: the script did not arrive whole" >&2; exit 1; }; '
+    'eval "$rq_script"'
 )
 
 # Run each script in a subshell. After it, print the mark on both streams, with the exit code on stdout.
@@ -91,11 +107,19 @@ def _command_line(argv: Sequence[str]) -> str:
     return shlex.join(argv) + " ${rq_posix+}"
 
 
+def for_any_shell(command_line: str) -> str:
+    """Return a command line that fish and csh read as a POSIX shell does, and that hands the given one to /bin/sh."""
+    encoded = base64.b64encode(command_line.encode()).decode()
+    words = [encoded[start : start + WORD_BYTES] for start in range(0, len(encoded), WORD_BYTES)]
+    decoder = 'eval "exec $(printf %s "$@" | base64 -d)"'
+    return shlex.join(["exec", "/bin/sh", "-c", decoder, "requorum", *words])
+
+
 def hold(script: str, *, mark: str, sudo: bool, ask: bool = False) -> str:
     """Return the command line for a script that runs until its standard input closes, or for `lock.HOURS` at most."""
     argv = _sudo(mark, ask) if sudo else []
     limited = ["timeout", "-k", str(KILL_SECONDS), f"{hostlock.HOURS}h", "bash", "--norc", "-c"]
-    return _command_line([*argv, *limited, f"{_prologue(mark)}\n{script}"])
+    return _command_line([*argv, *limited, f"{_STOP_CSH}{_prologue(mark)}\n{script}"])
 
 
 def wrap(
@@ -136,17 +160,17 @@ def wrap(
     limited = ["timeout", "-k", str(KILL_SECONDS), _seconds(seconds), "bash", "--norc", "-c"]
 
     def line(body: str) -> str:
-        command = shlex.join([*limited, body, "requorum"])
+        command = shlex.join([*limited, _STOP_CSH + body, "requorum"])
         if route:  # the front shell's PID arrives as $0
             return _command_line([*route.front(ask=ask), *argv, "/bin/sh", "-c", _GUARD % f'{command} "$0"'])
         return _command_line([*argv, "/bin/sh", "-c", _GUARD % command])
 
     quiet = "" if stdin or streams else "exec </dev/null; "
     short = line(f"{quiet}{prologue}\n{script}")
-    if len(short.encode()) <= ARGUMENT_BYTES and UNLISTED not in script:
+    if len(short.encode()) <= LINE_BYTES and UNLISTED not in script:
         return short, stdin or b""
-    data = script.encode()
-    return line(f'{prologue}; rq_script=$(head -c {len(data)}); eval "$rq_script"'), data + (stdin or b"")
+    data = script.rstrip("\n").encode()  # The shell would drop those newlines before it counts.
+    return line(f"{prologue}; {_READ_SCRIPT % {'size': len(data)}}"), data + (stdin or b"")
 
 
 def _seconds(seconds: float) -> str:

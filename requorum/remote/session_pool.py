@@ -108,6 +108,10 @@ class SessionPool:
                     deadline = time.monotonic() + seconds
                 elif time.monotonic() > deadline:
                     raise SessionLimitError(self._login_failure)
+                else:
+                    # No command will free a session. A limit may be too low, because sshd still counted a closed one.
+                    for login in self._logins:
+                        login.limit = None
                 self._changed.wait_for(lambda: self._find_free(refusing), TURN_SECONDS)
             refusing.clear()
 

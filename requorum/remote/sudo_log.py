@@ -9,6 +9,14 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
+ACCEPT_VARIABLE = "REQUORUM_SUDO_LOG"
+"""With the value `accept`, the operator allows transfers that sudo may record. `init` has no inventory to say so."""
+
+ADVICE = (
+    "Log in as root, without sudo. Or accept this, and protect that log (usually /var/log/sudo-io) as you protect "
+    f"etcd's data. To accept it, set this variable and run the same command again:\nexport {ACCEPT_VARIABLE}=accept"
+)
+
 # The shell in front of sudo has the session's input as descriptor 3 and its output as 4. It appends its PID to the command.
 _FRONT = 'exec 3<&0 4>&1; "$@" $$ %s 3<&- 4>&-; exit'
 # sudo must not read the data, so its input ends after one line: the password, or an empty line if it does not ask.
@@ -66,16 +74,15 @@ class SudoLog:
         route = Route(has_input and self.input == "direct", has_private_output and self.output == "direct")
         return route if route.input or route.output else None
 
-    def warning(self, host: str) -> str:
-        """Return the warning for a host on which data cannot be kept out of the log; empty for any other host."""
+    def describe_exposure(self) -> str:
+        """Return what sudo may record although it is secret; empty if nothing."""
         states = {"log_input": self.input, "log_output": self.output}
         settings = [setting for setting, state in states.items() if state not in ("unlogged", "direct")]
         if not settings:
             return ""
         return (
-            f"Requorum cannot keep its transfers out of sudo's I/O log on {host}.\n"
-            f"If sudoers sets {' or '.join(settings)}, that log gets etcd's data and private keys unencrypted.\n"
-            "Protect the log (usually /var/log/sudo-io) as you protect etcd's data directory."
+            "sudo's I/O log cannot be avoided, and would get etcd's data and private keys unencrypted "
+            f"if sudoers sets {' or '.join(settings)}"
         )
 
 

@@ -222,8 +222,3 @@ class TestinfraHost(Host):
     def check_output(self, command: str, *args: object, **kwargs: Any) -> str:
         """Return a command's output without the final newline. Raises AssertionError if the command fails."""
         return self.run_expect([0], command, *args, **kwargs).stdout.rstrip("\r\n")
-
-
-def testinfra_host(remote: Remote) -> TestinfraHost:
-    """Return a testinfra `Host` whose modules (`.file`, `.service`, `.run` and so on) use `remote`."""
-    return TestinfraHost(remote)

@@ -10,7 +10,7 @@ import time
 from abc import ABC, abstractmethod
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
-from dataclasses import KW_ONLY, dataclass, field
+from dataclasses import KW_ONLY, dataclass, field, fields
 from datetime import datetime, timezone
 from importlib.metadata import version
 from pathlib import Path
@@ -18,15 +18,20 @@ from typing import IO, Any, TypeVar
 
 from requorum import __version__
 from requorum.audit.journal.file import Journal, utc_now
-from requorum.audit.journal.records import INVENTORY_COPY, CommandRan, Mode, ProbeWritten
+from requorum.audit.journal.records import INVENTORY_COPY, Checkpoint, Mode, ProbeWritten, VerdictGiven
 from requorum.audit.journal.records import Run as RunRecord
+from requorum.common.fetched import POINTER, CopyPlaces
 from requorum.common.request import Request
+from requorum.common.times import parse_time
 from requorum.etcd.bump import Bump
+from requorum.etcd.config.agreement import MemberSettings
 from requorum.inventory import Inventory
 from requorum.inventory.ssh_config import current_user
 from requorum.remote import CommandEnded
 from requorum.remote.lock import Owner
 from requorum.remote.step_local import StepLocal
+from requorum.run.checkpoints import read_checkpoints
+from requorum.run.copies import choose_places, create_place, list_places
 from requorum.run.deferred import NEEDS_LOST_QUORUM, DeferredError
 from requorum.run.diagnosis import Diagnosis
 from requorum.run.executor import Executor
@@ -58,7 +63,7 @@ class BaseRun(ABC):
     mode: Mode
     inventory: Inventory
     folder: Path
-    """The directory for this run's journal, reports and fetched backups."""
+    """The directory for this run's journal and reports. Nothing in it is secret."""
     name: str
     operator: str
     controller: int
@@ -84,12 +89,16 @@ class BaseRun(ABC):
     """The IDs of the steps that make a change in that plan."""
     approved_changes: frozenset[str] = frozenset()
     """The lines that describe those changes."""
+    is_bump_approved: bool | None = None
+    """Whether that plan bumps the revision; None without a plan."""
     request: Request = field(default_factory=Request)
     """What the operator has asked for. Its flags are those that `inventory` has when the run is created."""
+    places: CopyPlaces | None = None
+    """Where the fetched copies go, once `place_copies` has chosen that."""
 
     @classmethod
     def create(
-        cls: type[SomeRun], mode: Mode, inventory: Inventory, reports: Path, argv: tuple[str, ...], **fields: Any
+        cls: type[SomeRun], mode: Mode, inventory: Inventory, reports: Path, argv: tuple[str, ...], **values: Any
     ) -> SomeRun:
         """Create a run with its own directory under `reports`, named after the UTC time. Raises OSError."""
         parent = reports / inventory.cluster
@@ -100,20 +109,33 @@ class BaseRun(ABC):
             except FileExistsError:
                 continue
             operator = f"{os.environ.get('SUDO_USER') or current_user()}@{socket.gethostname()}"
-            return cls(mode, inventory, parent / name, name, operator, os.getpid(), argv, **fields)
+            return cls(mode, inventory, parent / name, name, operator, os.getpid(), argv, **values)
         raise FileExistsError(f"{parent / stamp} already exists, as do all its numbered variants")
 
-    def _open_journal(self) -> None:
+    def __post_init__(self) -> None:
         """Create the state that each process has for itself."""
         self._step = StepLocal("")
         self._running: dict[str, str] = {}
         self.journal = Journal(self.folder / "journal.jsonl")
         self.lock: IO[str] | None = None
         self.surveyed_at = time.monotonic()
+        self._checkpoints: list[Checkpoint] | None = None
+
+    def __getstate__(self) -> dict[str, Any]:
+        """Return what a worker needs: the fields. It opens its own connections, journal and lock."""
+        return {shared.name: getattr(self, shared.name) for shared in fields(self)}
+
+    def __setstate__(self, state: dict[str, Any]) -> None:
+        self.__dict__.update(state)
+        self.__post_init__()
 
     @abstractmethod
     def hosts(self, role: str) -> tuple[str, ...]:
         """Return the hosts that have a role, in their order."""
+
+    @abstractmethod
+    def member_settings(self) -> list[MemberSettings]:
+        """Return the settings of the members, without those whose data is known to be gone."""
 
     @abstractmethod
     def executor(self, step: str) -> Executor:
@@ -127,6 +149,11 @@ class BaseRun(ABC):
     def checks_readiness(self) -> bool:
         """The steps are evaluated for assumed outages."""
         return False
+
+    @property
+    def began_at(self) -> datetime:
+        """When this run began, to the second. It is the same in every process of the run."""
+        return parse_time(self.since)
 
     @property
     def bump(self) -> Bump | None:
@@ -191,10 +218,34 @@ class BaseRun(ABC):
         is_healthy = diagnosis.verdict is Verdict.HEALTHY and diagnosis.may_continue and not self.acts
         return is_healthy and self.mode in ("recovery", "plan")
 
+    def place_copies(self, needed: int) -> None:
+        """Choose where this many bytes of fetched copies go, unless that is done."""
+        self.places = self.places or choose_places(self.inventory, self.name, needed)
+
+    @property
+    def copies(self) -> CopyPlaces:
+        """Where the fetched copies go. Until that is chosen, it is where they would go at best."""
+        if self.places is None:
+            best = list_places(self.inventory, self.name)[0]
+            return CopyPlaces(best, best, is_encrypted=False)
+        return self.places
+
     @property
     def backup_folder(self) -> Path:
-        """The directory on the control node for fetched backups."""
-        return self.folder / "backup"
+        """The directory on the control node in which this run writes and reads its fetched copies."""
+        return self.copies.working
+
+    def create_backup_folder(self) -> None:
+        """Create that directory, and name it in the run's own. If that fails, the first step that needs it says why."""
+        self.keep(POINTER, self.copies.as_pointer(self.folder))
+        with suppress(OSError):
+            create_place(self.backup_folder)
+
+    def read_checkpoints(self) -> list[Checkpoint]:
+        """Return what earlier checks and backups have recorded of the cluster. They are read once."""
+        if self._checkpoints is None:
+            self._checkpoints = read_checkpoints(self.folder.parent, self.inventory.backup.to, self.inventory.cluster)
+        return self._checkpoints
 
     def keep(self, name: str, content: bytes) -> str:
         """Write a file to the run's directory and return its name, or "" if it cannot be written.
@@ -230,6 +281,25 @@ class BaseRun(ABC):
             )
         )
 
+    def make_verdict_record(self, checkpoint: Checkpoint | None, *, has_alarm: bool) -> VerdictGiven:
+        """Return the journal's record of the diagnosis, with the fields that every deployment has."""
+        diagnosis = self.current_diagnosis
+        return VerdictGiven(
+            verdict=diagnosis.verdict.value,
+            proof=diagnosis.proof,
+            advice=diagnosis.advice,
+            survivor="",
+            loss=diagnosis.loss,
+            assessed_loss=diagnosis.possible_loss.assess(self.inventory.host_names),
+            hosts=self.inventory.host_names,
+            recovery=self.recovery,
+            codes=tuple(dict.fromkeys(problem.code for problem in diagnosis.problems)),
+            decisions=self.inventory.decisions.flags,
+            checkpoint=checkpoint,
+            never_written=diagnosis.never_written,
+            has_alarm=has_alarm,
+        )
+
     def has_controller(self) -> bool:
         return self.controller in (os.getpid(), os.getppid())
 
@@ -239,7 +309,4 @@ class BaseRun(ABC):
         return Owner(self.token, self.name, self.operator, self.since)
 
     def _record_command(self, ended: CommandEnded) -> None:
-        step = self.step_on(ended.host)
-        self.journal.add(
-            CommandRan(step, ended.host, ended.command, ended.exit, ended.milliseconds, ended.stdout, ended.stderr)
-        )
+        self.journal.add(ended.as_record(self.step_on(ended.host)))

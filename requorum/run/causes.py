@@ -7,9 +7,10 @@ decision. Only codes, hosts and the verdict are compared, never the wording.
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from requorum.common.problems import Problem
+from requorum.common.wording import Routine, lines
 from requorum.run.diagnosis import Diagnosis
 from requorum.run.verdict import Verdict
 
@@ -26,6 +27,9 @@ SYMPTOMS = frozenset({"not-started-at-boot", "recovery-leftover"})
 
 NOT_SERVING = "member-not-serving"
 """Without quorum, every member has this problem. It is the cause only if no other is known."""
+
+WITHOUT_CAUSE = frozenset({NOT_SERVING, "client-url-not-serving", "member-exits", "member-stopped"})
+"""These say that a member does not serve, and may not say why."""
 
 EXPLAINED_BY_REFUSAL = frozenset({"check-host-unreachable"})
 """These add nothing if the diagnosis has a problem of its own for the host."""
@@ -55,7 +59,7 @@ class Causes:
     """The problems of a run, by what the operator has to do about them. Any other problem is a consequence."""
 
     first: tuple[Problem, ...] = ()
-    """What to act on now. It is empty if the verdict says all that is known."""
+    """What to act on now. It is empty only if a step has failed without a problem."""
     precautions: tuple[Problem, ...] = ()
     others: tuple[Problem, ...] = ()
     """Independent causes, which can wait for the next run."""
@@ -81,7 +85,22 @@ def find_causes(blocking: Sequence[Problem], observed: Sequence[Problem]) -> Cau
 
 
 def find_causes_of_check(diagnosis: Diagnosis, observed: Sequence[Problem]) -> Causes:
-    """Return the causes of a failed check. `observed` are the problems of its steps, in their order."""
+    """Return the causes of a failed check. `observed` are the problems of its steps, in their order.
+
+    A problem is left out as a consequence only if some cause is shown in its place.
+    """
+    causes = _rank_for_check(diagnosis, observed)
+    if causes.first:
+        return causes
+    if diagnosis.verdict is Verdict.HEALTHY:
+        return find_causes([], observed)
+    # The rest of the evidence is already on the screen.
+    evidence = [line for line in diagnosis.proof if isinstance(line, Routine)]
+    summary = lines(f"The verdict is {diagnosis.reported_verdict.value}.", *evidence)
+    return replace(causes, first=(Problem("verdict-unexpected", "", summary),))
+
+
+def _rank_for_check(diagnosis: Diagnosis, observed: Sequence[Problem]) -> Causes:
     blocking = [problem for problem in diagnosis.problems if not _is_consequence(problem, diagnosis)]
     independent = [problem for problem in observed if not _is_consequence(problem, diagnosis)]
     has_quorum = bool(diagnosis.members) and not diagnosis.down

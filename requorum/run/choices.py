@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from requorum.common.text import plural
+from requorum.common.text import name_some, plural
 from requorum.etcd.storage.key_loss import KeyLoss, KeySample
 from requorum.etcd.storage.wal.fork import Writes
 
@@ -57,8 +57,5 @@ def _count(keys: KeySample) -> str:
 
 def _name(keys: KeySample) -> str:
     # A key can contain any bytes. `repr` escapes them, and the slice removes the b'' around the result.
-    names = ", ".join(repr(key[:_NAME_BYTES])[2:-1] for key in keys.first)
-    unnamed = keys.count - len(keys.first)
-    if unnamed:
-        return f"{names} and {unnamed:,} more"
-    return names
+    names = [repr(key[:_NAME_BYTES])[2:-1] for key in keys.first]
+    return name_some(names, total=keys.count, grouped=True)

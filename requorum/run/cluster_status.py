@@ -4,13 +4,11 @@ from __future__ import annotations
 
 import time
 from collections.abc import Collection, Iterator
-from contextlib import suppress
 from dataclasses import dataclass, replace
-
-from cryptography import x509
 
 from requorum.audit.journal.records import PerformanceMeasured
 from requorum.etcd.tls.certificates import Certificates
+from requorum.etcd.tls.pem import certificates_of
 from requorum.inventory import Inventory
 from requorum.offline.backups.catalog import backups_location, open_backups
 from requorum.run.diagnosis import Diagnosis
@@ -57,10 +55,8 @@ def list_expiries(certificates: Certificates, now: float, clients: Collection[by
     files = [(f.pem, f.setting.endswith("ca-file")) for f in certificates.files if "key-file" not in f.setting]
     files += [(pem, False) for pem in clients]
     for pem, is_bundle in files:
-        with suppress(ValueError):  # the checks report a file that is missing or not PEM
-            ends = [
-                int(certificate.not_valid_after_utc.timestamp()) for certificate in x509.load_pem_x509_certificates(pem)
-            ]
+        ends = [int(certificate.not_valid_after_utc.timestamp()) for certificate in certificates_of(pem)]
+        if ends:  # The checks report a file that is missing or not PEM.
             valid = [end for end in ends if end > now]
             yield min(valid, default=max(ends)) if is_bundle else min(ends)
 

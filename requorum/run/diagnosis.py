@@ -172,6 +172,12 @@ class Diagnosis:
         return str(self.possible_loss)
 
     @property
+    def is_lossless(self) -> bool:
+        """Whether the data loss is "None". Clients then need neither a revision bump nor a restart."""
+        assessed = self.possible_loss.assess(())
+        return assessed is not None and assessed.extent == "none"
+
+    @property
     def acts(self) -> bool:
         """Whether there is something to do, and it may be done."""
         if not self.may_continue:

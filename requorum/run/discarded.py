@@ -26,7 +26,9 @@ from requorum.audit.journal.records import (
 from requorum.audit.report.discarded import describe_counts, merge_alike
 from requorum.common import invocation
 from requorum.common.consent import LossKind
+from requorum.common.files import atomic_file
 from requorum.common.parsing.utf8 import escape
+from requorum.common.request import KEY_FILE
 from requorum.common.text import plural, size
 from requorum.common.wording import command, lines
 from requorum.etcd.storage.keyless import AuthLoss
@@ -34,7 +36,6 @@ from requorum.offline.backups.format import SavedFile
 from requorum.offline.local_disk import measure_locally
 from requorum.offline.salvage.reading.sides import CHANGED, DELETED, ONLY_DISCARDED, Sides, explain_failure
 from requorum.offline.salvage.reading.source import Source, open_remains, open_source
-from requorum.remote.atomic_file import atomic_file
 from requorum.run.base_run import BaseRun
 from requorum.run.roles import CONTROL_NODE
 
@@ -52,7 +53,7 @@ class DiscardedData(Protocol):
         """Return a copy of the data that the cluster has kept."""
 
     def copies(self, member: str) -> Sequence[Path]:
-        """Return the copies of a member's old data in the run's directory; none if it had no data."""
+        """Return the copies of a member's old data in the run's `backup_folder`; none if it had no data."""
 
 
 def list_discarded(run: BaseRun, members: Sequence[str], data: DiscardedData, altered: Collection[str] = ()) -> None:
@@ -107,9 +108,18 @@ def _read_losses(run: BaseRun) -> list[AssessedLoss]:
 
 
 def require_room(folder: Path, needed: int) -> None:
-    """Raise OSError unless a run's directory can take this many bytes, and then still its reports."""
+    """Raise OSError unless a directory can take this many bytes, and then still the reports."""
     if not measure_locally(folder).has_space_for(needed + _RESERVE):
         raise OSError(f"{folder} has less than {size(needed + _RESERVE)} free")
+
+
+def _get_command(run: BaseRun, copy: Path, options: Sequence[str]) -> str:
+    """Return the command that reads all keys of a fetched copy."""
+    if run.copies.is_encrypted:
+        # The encryption moves the copy, but it comes later and can fail. The run's directory leads to either place.
+        copy = run.folder.absolute() / run.copies.name_of(copy)
+        options = [*options, "--identity", KEY_FILE]
+    return invocation.subcommand(invocation.join(["get", str(copy), "", "--prefix", *options]))
 
 
 def _write_list(run: BaseRun, member: str, copy: Path, compare: Callable[[Source], Sides]) -> KeysDiscarded:
@@ -134,12 +144,13 @@ def _write_list(run: BaseRun, member: str, copy: Path, compare: Callable[[Source
             auth_loss = sides.compare_users()
             doubt = _describe_doubt(sides, auth_loss)
             voters = (sides.voter,) if sides.is_conclusive and not doubt else ()
+            has_later_revisions = sides.has_later_revisions
         users = _escape_names(auth_loss.users if auth_loss else ())
         roles = _escape_names(auth_loss.roles if auth_loss else ())
         for kind, differing in (("Users", users), ("Roles", roles)):
             if differing:
                 file.write(f"# {kind} that differ: {', '.join(differing)}\n".encode())
-        get = invocation.subcommand(invocation.join(["get", str(copy.absolute()), "", "--prefix", *sides.get_options]))
+        get = _get_command(run, copy, sides.get_options)
         file.write(
             f"# {counts[ONLY_DISCARDED]} only in the old data of {member} ({ONLY_DISCARDED}), "
             f"{counts[CHANGED]} with another value there ({CHANGED}), "
@@ -170,6 +181,7 @@ def _write_list(run: BaseRun, member: str, copy: Path, compare: Callable[[Source
         users=users,
         roles=roles,
         voters=voters,
+        has_later_revisions=has_later_revisions,
     )
 
 

@@ -5,25 +5,23 @@ No repair depends on this. It never raises, and it reads within a fixed budget o
 
 from __future__ import annotations
 
-import threading
 import time
 from collections.abc import Mapping
+from concurrent.futures import wait
 from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from requorum.audit.journal.file import Entry, Journal, VerificationError
+from requorum.audit.journal.file import MAX_BYTES, Entry, Journal, VerificationError
 from requorum.audit.journal.records import MemberMeasured, PerformanceMeasured, Planned, Run, RunOutline, VerdictGiven
+from requorum.common.threads import start_daemon
 
 if TYPE_CHECKING:
     from requorum.audit.report.model import Report
 
 SECONDS = 1.0
 """How long all earlier journals together may take to read."""
-
-MAX_BYTES = 20_000_000
-"""A larger journal is not read. That of a whole recovery has about 2 MB."""
 
 
 def outline_earlier_runs(own: Path, recoveries: Mapping[str, str]) -> list[RunOutline]:
@@ -37,11 +35,7 @@ def outline_earlier_runs(own: Path, recoveries: Mapping[str, str]) -> list[RunOu
         return []
     outlines = {name: RunOutline(name, "unread", operator) for name, operator in recoveries.items()}
     # In a thread, so that a hanging file system cannot hold up the recovery either.
-    reader = threading.Thread(
-        target=_collect, args=(own, recoveries, outlines, time.monotonic() + SECONDS), daemon=True
-    )
-    reader.start()
-    reader.join(SECONDS)
+    wait([start_daemon(_collect, own, recoveries, outlines, time.monotonic() + SECONDS)], SECONDS)
     return [outline for name, outline in sorted(outlines.copy().items()) if name != own.name]
 
 

@@ -10,10 +10,12 @@ from collections.abc import Callable, Iterable, Mapping
 from concurrent.futures import wait
 from contextvars import copy_context
 from dataclasses import dataclass
+from pathlib import Path
 from typing import TypeVar
 
 from requorum.audit.journal.file import Journal, JournalError
 from requorum.audit.journal.records import ChangeEnded, ChangeIntended, ChangeResult, ProbeWritten
+from requorum.common.fetched import FETCHED
 from requorum.common.threads import start_daemon
 from requorum.remote import ConnectionLostError, LocalRunner, Remote, RemoteError, Result
 from requorum.remote.recording import recorded_command
@@ -85,7 +87,9 @@ class Executor:
         *,
         model: Model | None,
         alive: Callable[[], bool],
+        fetched: Path | None = None,
     ) -> None:
+        self._fetched = fetched
         self._shells, self._journal, self._step, self._model = shells, journal, step, model
         self._has_controller = alive
         self._is_closed = False
@@ -107,7 +111,8 @@ class Executor:
         for change in changes:
             self._require_open(change)
             if self._model is not None:
-                self._simulate(change, self._model)
+                self._model.apply(change)
+                self._record_outcome(change, "planned")
             else:
                 self._execute(change)
 
@@ -166,8 +171,11 @@ class Executor:
             raise RuntimeError(f"a change outside of the step's action: {change.describe()}")
 
     def _describe(self, change: Change) -> str:
-        """Describe a change, with paths inside the run's directory made relative: the report may be read elsewhere."""
-        return change.describe().replace(f"{self._journal.path.parent}/", "")
+        """Describe a change, with the run's own files and copies under their short names: it may be read elsewhere."""
+        text = change.describe()
+        if self._fetched:
+            text = text.replace(f"{self._fetched}/", f"{FETCHED}/")
+        return text.replace(f"{self._journal.path.parent}/", "")
 
     def _record_outcome(self, change: Change, result: ChangeResult, detail: str = "") -> None:
         self._journal.add(
@@ -182,10 +190,6 @@ class Executor:
                 removes=change.removes,
             )
         )
-
-    def _simulate(self, change: Change, model: Model) -> None:
-        model.apply(change)
-        self._record_outcome(change, "planned")
 
     def _execute(self, change: Change) -> None:
         was_needed = self._send(change, change.do)

@@ -219,6 +219,18 @@ class Loss:
             text = text.replace(f"\n{part}", "").replace(part, "")
         return text.splitlines()
 
+    @property
+    def stable_losses(self) -> list[str]:
+        """Those of `stable_lines` that state a loss or a doubt. The others say what is kept."""
+        is_in_doubt = self.unread is Unread.UNKNOWN and not (self.why_complete or self.is_forced_again)
+        losses = replace(
+            self,
+            known="" if self.extent == "none" else self.known,
+            unread=self.unread if is_in_doubt else None,
+            other_histories=None if self.has_other_histories_writes else self.other_histories,
+        )
+        return [] if losses._find_extent() == "none" else losses.stable_lines
+
     def __bool__(self) -> bool:
         return bool(str(self))
 

@@ -2,7 +2,8 @@
 
 Invariant: every acknowledged write that the survivor's WAL lacks was acknowledged within the period. Where the
 evidence allows several times, the period is the longer one. A log shows nothing by being silent, unless it is known
-to be complete.
+to be complete. Any member may have been paused or lagging without a sign in its log, so the time at which it noticed
+the break never begins the period.
 
 A missing write was acknowledged by a leader that worked without the survivor. That was either the leader of a later
 term, or the leader of the survivor's last term while the survivor lagged as a follower. So:
@@ -10,12 +11,11 @@ term, or the leader of the survivor's last term while the survivor lagged as a f
 1. If the survivor led its last term, only a later leader matters. Each of its quorums includes a member that has logged
    its election, provided that too few voters for a quorum lack a complete log. Without such a leader nothing is missing.
 2. Otherwise the period begins at the time in the last committed entry. Only Kubernetes's leases have one.
-3. Without that, it begins when the survivor lost contact, if it was the leader and has stepped down by itself.
-4. Any other member may have been frozen or lagging without a sign in its log, and then notices the break too late.
-   The period begins at the last line that shows it up to date. A follower's housekeeping does not show that.
+3. Without that, it begins when the survivor was last up to date for certain: at its own election, or at its start.
+4. A checkpoint that the survivor's data has reached moves the start up to its time. It never shows that nothing is missing.
 
+Rules 1 and 3 rest on the survivor's log, so they hold only as far as its WAL is the one which that log describes.
 The period ends when the last of the other members had stopped, if all of their logs show that.
-docs/design/data-loss.md has the limits of this evidence.
 """
 
 from __future__ import annotations
@@ -23,188 +23,196 @@ from __future__ import annotations
 import math
 from collections.abc import Sequence
 from dataclasses import dataclass
-from datetime import datetime, timezone
+from itertools import dropwhile, pairwise
 
-from requorum.audit.journal.records import LossPeriod
+from requorum.audit.journal.records import Checkpoint, LossPeriod
 from requorum.common.times import age, clock, date_and_clock, journal_time
+from requorum.etcd.bump import MARGIN
 from requorum.etcd.storage.membership import quorum_of
-from requorum.offline.logs.contact import Event, Kind
+from requorum.offline.logs.contact import STARTS, Event, Kind
 from requorum.run.loss import MissingWrites
-from requorum.run.performance.facts import DEFAULT_ELECTION_SECONDS
+from requorum.run.old_copies import Voter, find_kept_until, may_be_old_copy
 
-CALM_SECONDS = 30
-"""How long a member needs after an irregular line before it is taken to be up to date again."""
 LONG_SECONDS = 600
 """A period of this length is stated with its length and its date."""
-_STOP_SECONDS = 2
+_SLACK_SECONDS = 2
 """Covers the rounding of a log's times, and what etcd does after its last line."""
+_SURVEY_SECONDS = 60
+"""How much later than a host's clock its log may have been read."""
 
 BLANK_VOTER = MissingWrites("A member without its data has helped to elect a leader, which may have lagged.")
 
-_STARTS = (Kind.BOOTSTRAPPED, Kind.RESTARTED)
-_BREAKS = (Kind.LOST_LEADER, Kind.ELECTED, Kind.STOPPING, Kind.ENDED, *_STARTS)
-_IRREGULAR = (Kind.DELAYED, Kind.SUPPRESSED, Kind.ELECTED, *_STARTS)
-
-
-@dataclass(frozen=True)
-class Voter:
-    """A voting member, and what its service log shows."""
-
-    name: str
-    member_id: int
-    events: Sequence[Event] = ()
-    """With times on the control node's clock; empty if its log was not read."""
-    is_running: bool = False
-    is_read: bool = False
-    """Its WAL was read, and has nothing that the survivor's lacks."""
-
-
-@dataclass(frozen=True)
-class Survivor:
-    voter: Voter
-    last_term: int
-    """The term of the last entry in its WAL."""
-    election_seconds: float | None = None
-    """Its election timeout; None for the default."""
-    renewed_at: float | None = None
-    """The time in the last of Kubernetes's leases that its WAL has committed."""
-    last_index: int | None = None
-    """The index of the last entry in its WAL."""
+_BREAKS = (Kind.LOST_LEADER, Kind.ELECTED, Kind.STOPPING, Kind.ENDED, *STARTS)
 
 
 @dataclass(frozen=True)
 class _Start:
     at: float
+    """By the control node's clock."""
     evidence: str
 
 
+def describe_old_survivor(name: str) -> MissingWrites:
+    return MissingWrites(f"The data of {name} may be an old copy that was put back.")
+
+
 def find_missing_writes(
-    survivor: Survivor, others: Sequence[Voter], now: float, *, has_all_voters: bool = True
+    survivor: Voter,
+    others: Sequence[Voter],
+    now: float,
+    *,
+    renewed_at: float | None = None,
+    has_all_voters: bool = True,
+    checkpoints: Sequence[Checkpoint] = (),
 ) -> MissingWrites:
     """Return which writes the survivor's WAL can lack.
 
     Args:
         others: The other voters.
         now: The Unix time of the survey.
+        renewed_at: The time in the last of Kubernetes's leases that the WAL has committed.
         has_all_voters: False if other members may have formed a quorum, so that the logs of `others` exclude nothing.
+        checkpoints: What earlier checks and backups have recorded, in any order. They may be of other clusters.
     """
-    name = survivor.voter.name
+    name = survivor.name
+    if may_be_old_copy(survivor):
+        return describe_old_survivor(name)
     contact = _LastContact.find(survivor)
-    renewal = _find_renewal(survivor, contact, now)
-    if contact is None and renewal is not None:
-        return MissingWrites(renewal.evidence, _make_period(renewal, None, now))
-    if contact is None:
-        return MissingWrites(f"The service log of {name} does not show when it last had a leader.")
-    if contact.has_had_more_entries:
-        return MissingWrites(f"The service log of {name} names entries that its WAL lacks, as if it were an old copy.")
-    if emptied := _find_blank_voter(contact, others):
+    if contact and (emptied := _find_blank_voter(contact, others)):
         return MissingWrites(f"{emptied} had lost its data when it helped to elect the last leader of {name}.")
 
-    start = _find_later_leader(contact, others) if contact.has_led and has_all_voters else None
+    start = _find_later_leader(contact, others) if contact and has_all_voters else None
     if start is not None and start.at == math.inf:
         return MissingWrites(start.evidence, is_none=True)
-    start = start or renewal or _find_break(contact, others)
+    start = start or _find_renewal(survivor, renewed_at, contact, now)
+    if start is None and contact is not None:
+        start = _find_up_to_date(contact)
+    # A checkpoint knows nothing of the writes of members that have continued on their own.
+    checked = _find_checkpoint(survivor, checkpoints, contact, now) if has_all_voters else None
+    if checked and (start is None or checked.at > start.at):
+        start = checked
+    if start is None and contact is None:
+        return MissingWrites(f"The service log of {name} does not show when it last had a leader.")
     if start is None:
-        return MissingWrites(f"The service log of {name} does not show until when it kept up with its leader.")
-    period = _make_period(start, _find_end(contact, others) if has_all_voters else None, now)
+        return MissingWrites(f"The service log of {name} does not show until when its WAL has every write.")
+    for voter in (survivor, *others):
+        if _was_clock_set_back(voter, start.at, now):
+            return MissingWrites(f"The clock of {voter.name} has been set back, so the logs cannot date the loss.")
+    period = _make_period(start, _find_end(contact, others) if contact and has_all_voters else None, now)
     return MissingWrites(period.evidence, period)
 
 
 @dataclass(frozen=True)
 class _LastContact:
-    """The survivor's log, divided where it last had a leader of a term that its WAL contains."""
+    """The survivor's log, divided where it last learnt of the leader of its WAL's last term."""
 
-    survivor: Survivor
+    survivor: Voter
+    election: Event
     before: Sequence[Event]
+    """The lines up to the end of that contact."""
     end: Event | None
     """The line with which that contact ends; None if there is none."""
-    leader: int
-    election: Event | None
-    """None if the log does not reach back that far."""
 
     @classmethod
-    def find(cls, survivor: Survivor) -> _LastContact | None:
-        events, term = survivor.voter.events, survivor.last_term
-        election = None
-        first = 0
-        for index, event in enumerate(events):
-            if event.kind is Kind.ELECTED and event.term <= term:
-                election = event
-                first = index + 1
-        last = next((index for index in range(first, len(events)) if events[index].kind in _BREAKS), len(events))
-        end = events[last] if last < len(events) else None
-        if election is not None:
-            return cls(survivor, events[:last], end, election.member, election)
-        # Without pre-vote, a follower has already raised its term when it logs the loss.
-        if end is not None and end.kind is Kind.LOST_LEADER and end.term in (term, term + 1):
-            return cls(survivor, events[:last], end, end.member, None)
+    def find(cls, survivor: Voter) -> _LastContact | None:
+        """Return None if the log does not reach back to that election."""
+        events = survivor.events
+        last_term, _ = survivor.last or (0, 0)
+        for position in reversed(range(len(events))):
+            election = events[position]
+            if election.kind is not Kind.ELECTED or election.term != last_term:
+                continue
+            for index in range(position + 1, len(events)):
+                if events[index].kind in _BREAKS:
+                    return cls(survivor, election, events[:index], events[index])
+            return cls(survivor, election, events, None)
         return None
-
-    @property
-    def has_led(self) -> bool:
-        return self.leader == self.survivor.voter.member_id
-
-    @property
-    def has_had_more_entries(self) -> bool:
-        """Whether the survivor has since asked for votes with a longer WAL than it has now."""
-        last_index = self.survivor.last_index
-        later = self.survivor.voter.events[len(self.before) :]
-        return last_index is not None and any(event.index > last_index for event in later)
 
     def is_last_election(self, event: Event) -> bool:
-        return (event.kind, event.member, event.term) == (Kind.ELECTED, self.leader, self.survivor.last_term)
+        return (event.kind, event.member, event.term) == (Kind.ELECTED, self.election.member, self.election.term)
 
-    def is_irregular(self, event: Event) -> bool:
-        """Return whether a line shows that the survivor may have been behind. A leader does not depend on one peer."""
-        if event.kind in (Kind.TIMED_OUT, Kind.CONNECTED):
-            return not self.has_led and event.member == self.leader
-        return event.kind in _IRREGULAR
-
-    def since(self, at: float) -> list[Event]:
-        """Return the events from a time on, but none from before the survivor was last known to be up to date."""
-        events: list[Event] = []
-        for event in self.before:
-            if self._is_up_to_date(event):
-                events.clear()
-            elif event.at >= at:
-                events.append(event)
-        return events
-
-    def find_last_working(self) -> float | None:
-        """Return the time of the last line that shows the survivor keeping up."""
-        troubles = [event.at for event in self.before if self.is_irregular(event)]
-        if self.end is not None:
-            troubles.append(self.end.at)  # A member that thaws works through its backlog just before the break.
-        for event in reversed(self.before):
-            if self._is_up_to_date(event):
-                return event.at
-            # A follower that lags does its housekeeping late, by as much as it lags.
-            if (
-                self.has_led
-                and event.kind is Kind.ROUTINE
-                and all(abs(event.at - at) > CALM_SECONDS for at in troubles)
-            ):
-                return event.at
-        return None
-
-    def _is_up_to_date(self, event: Event) -> bool:
-        is_own_election = event.kind is Kind.ELECTED and event.member == self.survivor.voter.member_id
-        return is_own_election or event.kind is Kind.PUBLISHED
+    def election_time(self, voter: Voter) -> float:
+        """Return the time of the election by another voter's clock."""
+        return self.election.at - self.survivor.clock_offset + voter.clock_offset
 
 
-def _find_renewal(survivor: Survivor, contact: _LastContact | None, now: float) -> _Start | None:
+def _begin_at(at: float, voter: Voter, evidence: str) -> _Start:
+    """Return the earliest that a voter's time can mean. Its clock may have been right then, or as wrong as it is now."""
+    return _Start(at - 1 - max(0, voter.clock_offset), evidence)
+
+
+def _was_clock_set_back(voter: Voter, since: float, now: float) -> bool:
+    """Return whether a log's times, followed by the present, run backwards from a time that is not before `since`."""
+    times = [*(event.at for event in voter.events), now + max(0, voter.clock_offset) + _SURVEY_SECONDS]
+    return any(earlier >= since and earlier > later + _SLACK_SECONDS for earlier, later in pairwise(times))
+
+
+def _find_renewal(survivor: Voter, renewed_at: float | None, contact: _LastContact | None, now: float) -> _Start | None:
     """Return when the last lease was renewed; None if there is none, or if its writer's clock is evidently ahead."""
-    latest = contact.end.at + 1 if contact and contact.end else now
-    if survivor.renewed_at is None or not 0 < survivor.renewed_at <= latest:
+    latest = contact.end.at - survivor.clock_offset + 1 if contact and contact.end else now
+    if renewed_at is None or not 0 < renewed_at <= latest:
         return None
-    return _Start(survivor.renewed_at - 1, f"The newest Kubernetes lease on {survivor.voter.name} was renewed then.")
+    return _Start(renewed_at - 1, f"The newest Kubernetes lease on {survivor.name} was renewed then.")
+
+
+def _find_checkpoint(
+    survivor: Voter, checkpoints: Sequence[Checkpoint], contact: _LastContact | None, now: float
+) -> _Start | None:
+    """Return the time of the last checkpoint whose writes the survivor has; None if there is none."""
+    for checkpoint in sorted(checkpoints, key=lambda checkpoint: checkpoint.at, reverse=True):
+        if not 0 < checkpoint.at < now or not _has_reached(survivor, checkpoint):
+            continue
+        if not _is_same_history(survivor, checkpoint, contact):
+            continue
+        evidence = f"A {checkpoint.source} shows that {survivor.name} has every earlier write."
+        return _Start(checkpoint.at - 1, evidence)
+    return None
+
+
+def _has_reached(survivor: Voter, checkpoint: Checkpoint) -> bool:
+    """Return whether the survivor has the checkpoint's writes, provided that both are of one history."""
+    term, index = survivor.last or (0, 0)
+    return term >= checkpoint.term and index >= checkpoint.index and survivor.revision >= checkpoint.revision
+
+
+def _is_same_history(survivor: Voter, checkpoint: Checkpoint, contact: _LastContact | None) -> bool:
+    """Return whether data that has reached a checkpoint is the data that served then.
+
+    A restore or a new bootstrap can keep all IDs, and counts terms and indexes again. Data from before it then seems
+    to be ahead.
+    """
+    seen = {(member.place, member.member_id): member for member in checkpoint.members}
+    member = seen.get((survivor.place, survivor.member_id))
+    if member is None or survivor.cluster_id != checkpoint.cluster_id:
+        return False
+    if survivor.revision >= checkpoint.revision + MARGIN:
+        return False  # The revision has been bumped since.
+    began = checkpoint.at + survivor.clock_offset - _SLACK_SECONDS
+    if any(event.kind is Kind.BOOTSTRAPPED and event.at >= began for event in survivor.events):
+        return False  # It has started without data since.
+    if member.started_at is not None and _lacks_process(survivor.events, member.started_at, began + _SURVEY_SECONDS):
+        return False  # The machine was rolled back with its log, or is a clone.
+
+    # Whatever the WAL has beyond the checkpoint must have arrived after it.
+    if survivor.last == (checkpoint.term, checkpoint.index):
+        return True
+    if survivor.wal_times is None or survivor.wal_times.modified < began:
+        return False
+    last_term, _ = survivor.last or (0, 0)
+    return last_term == checkpoint.term or (contact is not None and contact.election.at >= began)
+
+
+def _lacks_process(events: Sequence[Event], started_at: float, served_by: float) -> bool:
+    """Return whether a log reaches back to before a process, and yet has no line of it."""
+    since = started_at - _SLACK_SECONDS
+    if not events or events[0].at >= since:
+        return False
+    return not any(since <= event.at <= served_by for event in events)
 
 
 def _find_blank_voter(contact: _LastContact, others: Sequence[Voter]) -> str:
     """Return a voter that may have voted for the last leader without its data. That leader can lack older writes."""
-    if contact.election is None:
-        return ""
-    first_contact = math.inf
+    first_contact = -math.inf  # The log may have lost the earlier elections.
     for event in contact.before:
         if event.kind is Kind.BOOTSTRAPPED:
             first_contact = math.inf
@@ -212,11 +220,12 @@ def _find_blank_voter(contact: _LastContact, others: Sequence[Voter]) -> str:
             first_contact = min(first_contact, event.at)
     for voter in others:
         for index, event in enumerate(voter.events):
-            if event.kind is not Kind.BOOTSTRAPPED or not first_contact < event.at <= contact.election.at:
+            at = event.at - voter.clock_offset + contact.survivor.clock_offset
+            if event.kind is not Kind.BOOTSTRAPPED or not first_contact < at <= contact.election.at:
                 continue
             # A new member starts without data too, but then follows the leader that has added it.
-            terms = [later.term for later in voter.events[index:] if later.kind is Kind.ELECTED]
-            if terms and terms[0] >= contact.election.term:
+            elections = [later for later in voter.events[index:] if later.kind is Kind.ELECTED]
+            if elections and elections[0].term >= contact.election.term:
                 return voter.name
     return ""
 
@@ -224,55 +233,73 @@ def _find_blank_voter(contact: _LastContact, others: Sequence[Voter]) -> str:
 def _find_later_leader(contact: _LastContact, others: Sequence[Voter]) -> _Start | None:
     """Return when the survivor was succeeded as the leader, or infinity if never; None if the logs cannot tell."""
     survivor = contact.survivor
-    if contact.end is None or contact.end.kind in _STARTS:
+    name, term = survivor.name, contact.election.term
+    if contact.election.member != survivor.member_id:
+        return None
+    if contact.end is None or contact.end.kind in STARTS:
         return None  # Its disk may have been put back to an earlier state, with its log.
-    successions = []
+    kept_until = find_kept_until(survivor)
+    if not kept_until:
+        return None
+
+    starts = []
     witnesses = []
     unknown = 0
     for voter in others:
-        later = [event for event in _list_elections(voter, contact, others) if event.term > survivor.last_term]
-        successions += [event.at for event in later]
+        if _has_had_more_entries(voter, contact):
+            return None
+        later = [event for event in _list_elections(voter, contact, others) if event.term > term]
+        for event in later:
+            starts.append(_begin_at(event.at, voter, f"The others replaced {name} as their leader then."))
         if _is_complete(voter, contact, until=later[0] if later else None):
             witnesses.append(voter.name)
         elif not voter.is_read:
             unknown += 1
     if not witnesses or unknown >= quorum_of(len(others) + 1):
         return None
-    if successions:
-        return _Start(min(successions) - 1, f"The others replaced {survivor.voter.name} as their leader then.")
-    if any(event.kind is Kind.ELECTED and event.term > survivor.last_term for event in survivor.voter.events):
+    if not starts and any(event.term > term for event in _list_elections(survivor, contact, ())):
         return None
+    if kept_until < math.inf:
+        starts.append(_begin_at(kept_until, survivor, f"{name} was the leader, and last wrote to this WAL then."))
     logs = f"log of {witnesses[0]} shows" if len(witnesses) == 1 else f"logs of {', '.join(witnesses)} show"
-    return _Start(math.inf, f"{survivor.voter.name} was the last leader, as the service {logs}.")
+    never = _Start(math.inf, f"{name} was the last leader, as the service {logs}.")
+    return min(starts, key=lambda start: start.at, default=never)
+
+
+def _has_had_more_entries(voter: Voter, contact: _LastContact) -> bool:
+    """Return whether a voter had entries of the survivor's last term that it lacks, as after the rollback of a machine."""
+    term, last_index = contact.survivor.last or (0, 0)
+    events = _since_election(voter, contact)
+    return any(event.kind is Kind.CAMPAIGNED and event.term == term and event.index > last_index for event in events)
+
+
+def _since_election(voter: Voter, contact: _LastContact) -> Sequence[Event]:
+    """Return a log from the survivor's last election on. Earlier lines may be of another cluster, with higher terms."""
+    for index in reversed(range(len(voter.events))):
+        if contact.is_last_election(voter.events[index]):
+            return voter.events[index:]
+    return list(dropwhile(lambda event: event.at < contact.election_time(voter), voter.events))
 
 
 def _list_elections(voter: Voter, contact: _LastContact, others: Sequence[Voter]) -> list[Event]:
     """Return the elections in a voter's log, without those of an earlier cluster or of one that emptied members formed."""
-    elections: list[Event] = []
-    for event in voter.events:
+    elections = []
+    for event in _since_election(voter, contact):
         if event.kind is not Kind.ELECTED:
             continue
-        if contact.has_led and contact.is_last_election(event):
-            elections.clear()  # A restore may have reset the terms since those.
         leader = next((other for other in others if other.member_id == event.member), None)
-        if leader is None or not all(_was_emptied(member, contact, event.at) for member in (leader, voter)):
+        at = event.at - voter.clock_offset
+        if leader is None or not all(_was_emptied(member, contact, at) for member in (leader, voter)):
             elections.append(event)
     return elections
 
 
 def _was_emptied(voter: Voter, contact: _LastContact, at: float) -> bool:
     """Return whether a voter had started without data by this time, after it last followed the survivor's leader."""
-    has_followed = False
-    is_emptied = False
-    for event in voter.events:
-        if event.at > at:
-            break
-        if contact.is_last_election(event):
-            has_followed = True
-            is_emptied = False
-        elif event.kind is Kind.BOOTSTRAPPED:
-            is_emptied = has_followed
-    return is_emptied
+    events = _since_election(voter, contact)
+    if not events or not contact.is_last_election(events[0]):
+        return False
+    return any(event.kind is Kind.BOOTSTRAPPED and event.at - voter.clock_offset <= at for event in events)
 
 
 def _is_complete(voter: Voter, contact: _LastContact, until: Event | None) -> bool:
@@ -280,63 +307,63 @@ def _is_complete(voter: Voter, contact: _LastContact, until: Event | None) -> bo
 
     A power loss takes the end of a log with it. So each process must have a logged end, or must still be running.
     """
-    is_complete = False
-    is_open = False
-    for event in voter.events:
+    events = _since_election(voter, contact)
+    if not events or not contact.is_last_election(events[0]):
+        return False
+    if len(events) == len(voter.events):
+        return False  # It begins at that election, so it does not show whether the voter had its data.
+    is_open = True
+    for event in events:
         if event is until:
-            return is_complete
-        if contact.is_last_election(event):
-            is_complete = True
-            is_open = True
-        elif event.kind is Kind.SUPPRESSED or (event.kind in (*_STARTS, Kind.LAUNCHED) and is_open):
-            is_complete = False
-        elif event.kind in (*_STARTS, Kind.ELECTED):
+            return True
+        if event.kind is Kind.SUPPRESSED or (event.kind in STARTS and is_open):
+            return False
+        if event.kind in (Kind.BOOTSTRAPPED, Kind.RESTARTED, Kind.ELECTED):
             is_open = True
         elif event.kind is Kind.ENDED:
             is_open = False
-    return is_complete and (voter.is_running or not is_open)
+    return _shows_running_process(voter) if voter.started_at is not None else not is_open
 
 
-def _find_break(contact: _LastContact, others: Sequence[Voter]) -> _Start | None:
-    """Return until when the survivor kept up with its leader; None if no log shows that."""
+def _shows_running_process(voter: Voter) -> bool:
+    """Return whether a log reaches the process that is running: it has its start, or an election that it has seen."""
+    if voter.started_at is None:
+        return False
+    times = [event.at for event in voter.events if event.kind in (*STARTS, Kind.ELECTED)]
+    return bool(times) and voter.started_at <= times[-1] + _SLACK_SECONDS
+
+
+def _find_up_to_date(contact: _LastContact) -> _Start | None:
+    """Return when the survivor last had every acknowledged write for certain; None if its log does not show that."""
     survivor = contact.survivor
-    name = survivor.voter.name
-    if contact.end is not None and _has_stepped_down(contact, contact.end):
-        # A leader notices within two election timeouts.
-        delay = 2 * (survivor.election_seconds or DEFAULT_ELECTION_SECONDS)
-        starts = [_Start(contact.end.at - delay, f"{name} lost contact with the others then.")]
-    elif (working := contact.find_last_working()) is not None:
-        starts = [_Start(working - 1, _describe_doubt(contact))]
-    else:
+    kept_until = find_kept_until(survivor)
+    first_election = None
+    up_to_date = None
+    for event in contact.before:
+        if event.kind in STARTS:
+            first_election = None
+            up_to_date = None
+        elif event.kind is Kind.ELECTED:
+            first_election = first_election or event
+        if event.at > kept_until + 1:
+            continue
+        if event.kind is Kind.ELECTED and event.member == survivor.member_id:
+            up_to_date = event
+        elif event.kind is Kind.PUBLISHED:
+            # It has applied an entry that it proposed after it had first learnt of a leader. The line itself may be late.
+            up_to_date = up_to_date or first_election
+    if up_to_date is None or not kept_until:
         return None
-    # A voter that has moved on to another leader has lost the survivor's leader even earlier.
-    for voter in others:
-        for event in _list_elections(voter, contact, others):
-            if event.term > survivor.last_term:
-                starts.append(_Start(event.at - 1, f"The others elected a leader without {name} then."))
-    return min(starts, key=lambda start: start.at)
-
-
-def _has_stepped_down(contact: _LastContact, end: Event) -> bool:
-    """Return whether the survivor was a working leader that missed its quorum. No other break shows its own time.
-
-    A follower that lags still receives heartbeats, and one that was frozen may read old ones. Neither logs that.
-    A member that is stopped or killed may have been frozen until then.
-    """
-    if not contact.has_led or end.kind is not Kind.LOST_LEADER:
-        return False
-    recent = contact.since(end.at - CALM_SECONDS)
-    if any(contact.is_irregular(event) or event.kind is Kind.DROPPED for event in recent):
-        return False
-    return any(event.kind is Kind.STEPPED_DOWN for event in recent)
+    return _begin_at(up_to_date.at, survivor, _describe_doubt(contact))
 
 
 def _describe_doubt(contact: _LastContact) -> str:
-    name, end = contact.survivor.voter.name, contact.end
-    if end is None or end.kind in _STARTS:
-        return f"The service log of {name} last shows it working then."
+    survivor, end = contact.survivor, contact.end
+    if end is None or end.kind in STARTS:
+        return f"The service log of {survivor.name} last shows it up to date then."
     happened = "lost its leader" if end.kind in (Kind.LOST_LEADER, Kind.ELECTED) else "stopped"
-    return f"{name} {happened} at {clock(_to_journal_time(end.at))}, but may have lagged until then."
+    at = journal_time(end.at - survivor.clock_offset)
+    return f"{survivor.name} {happened} at {clock(at)}, but may have lagged until then."
 
 
 def _find_end(contact: _LastContact, others: Sequence[Voter]) -> float | None:
@@ -344,24 +371,27 @@ def _find_end(contact: _LastContact, others: Sequence[Voter]) -> float | None:
     ends = []
     for voter in others:
         elections = _list_elections(voter, contact, others)
-        if not elections or elections[-1].term < contact.survivor.last_term:
+        if not elections or elections[-1].term < contact.election.term:
             return None
+        is_running = _shows_running_process(voter)
+        if voter.started_at is not None and not is_running:
+            return None  # The end of its log is missing.
         position = max(index for index, event in enumerate(voter.events) if event is elections[-1])
         # After a power loss, the lines of a new election may be missing behind a lost leader. The next start is certain.
-        kinds = (Kind.ENDED, *_STARTS, *([Kind.LOST_LEADER] if voter.is_running else []))
+        kinds = (Kind.ENDED, *STARTS, *([Kind.LOST_LEADER] if is_running else []))
         later = [event for event in voter.events[position:] if event.kind in kinds]
         final = [event for event in later if event.kind is not Kind.LOST_LEADER] or later
         if not final:
             return None
-        ends.append(final[0].at + _STOP_SECONDS)
+        ends.append(final[0].at + _SLACK_SECONDS - min(0, voter.clock_offset))
     return max(ends, default=None)
 
 
 def _make_period(start: _Start, end: float | None, now: float) -> LossPeriod:
     if end is not None and end <= start.at:
         end = None  # The clocks or the logs contradict each other.
-    since = _to_journal_time(math.floor(start.at))
-    until = "" if end is None else _to_journal_time(math.ceil(end))
+    since = journal_time(math.floor(start.at))
+    until = "" if end is None else journal_time(math.ceil(end))
     length = (now if end is None else end) - start.at
     show = date_and_clock if now - start.at >= LONG_SECONDS else lambda at: f"{clock(at)} UTC"
     times = (
@@ -369,7 +399,3 @@ def _make_period(start: _Start, end: float | None, now: float) -> LossPeriod:
     )
     writes = f"Up to {age(length)} of writes: those" if length >= LONG_SECONDS else "Writes"
     return LossPeriod(since, until, start.evidence, f"{writes} {times}, if there were any")
-
-
-def _to_journal_time(at: float) -> str:
-    return journal_time(datetime.fromtimestamp(at, timezone.utc))

@@ -8,15 +8,14 @@ from __future__ import annotations
 
 from collections.abc import Collection, Mapping, Sequence
 
-from requorum.etcd.api.responses import Member
 from requorum.etcd.storage.backend import DbMember
 from requorum.etcd.storage.membership import has_quorum_without, voter_ids_of
 from requorum.etcd.storage.wal.log import Log
 
 
 def is_outvoted(
-    unread: Mapping[str, Member | DbMember | None],
-    members: Sequence[Member | DbMember],
+    unread: Mapping[str, DbMember | None],
+    members: Sequence[DbMember],
     announced: Collection[int] = (),
 ) -> bool:
     """Return whether the other members have every acknowledged write of these. Rule out `has_voted_blank` first.

@@ -9,9 +9,9 @@ from __future__ import annotations
 from dataclasses import dataclass, replace
 from enum import Enum
 
-from requorum.remote import LoginRefusedError, RemoteError, UnreachableError
+from requorum.remote import LoginRefusedError, RemoteError, SudoRefusedError, UnreachableError
 from requorum.remote.answers import NOT_UNDERSTOOD, UnexpectedOutputError
-from requorum.remote.errors import LoginShellError, NoSessionError, PortClosedError, UnresolvedError
+from requorum.remote.errors import LoginShellError, NoSessionError, PortClosedError, SudoLogError, UnresolvedError
 
 
 class Needed(Enum):
@@ -67,13 +67,18 @@ class UnreachableHost:
     is_local: bool = False
     """Requorum runs on this host, so SSH is not the cause."""
     accepts_login: bool = False
-    """The login works, and only a setting of sshd or of the account keeps commands from running."""
+    """The login works, and only a setting of sshd, of sudo or of the account keeps commands from running."""
     runs_commands: bool = False
     """The login works and commands run, but their answers are unusable."""
     is_unresolved: bool = False
     """Its name does not resolve on the control node. That says nothing about the host."""
     is_port_closed: bool = False
     """Its address refuses the connection, so the host is probably up."""
+
+    @property
+    def is_working(self) -> bool:
+        """Whether the host has let Requorum log in, and only Requorum's commands have failed there."""
+        return self.accepts_login or self.runs_commands
 
     @property
     def responder(self) -> str:
@@ -83,7 +88,8 @@ class UnreachableHost:
 
 def as_unreachable(name: str, error: RemoteError) -> UnreachableHost:
     alive = isinstance(error, LoginRefusedError) or not isinstance(error, UnreachableError)
-    accepts_login = isinstance(error, (NoSessionError, LoginShellError))
+    accepts_login = isinstance(error, (NoSessionError, LoginShellError, SudoLogError, SudoRefusedError))
+    accepts_login = accepts_login and not error.may_be_disk_fault
     host = UnreachableHost(name, error.found, error.advice, alive, jump=error.jump, accepts_login=accepts_login)
     return replace(
         host,

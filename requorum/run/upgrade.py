@@ -11,8 +11,7 @@ from requorum.common.problems import Problem
 from requorum.common.shell import call, shell_script
 from requorum.common.threads import read_each
 from requorum.etcd.api.responses import Member
-from requorum.etcd.storage.backend import Db, read_db
-from requorum.etcd.storage.errors import ConcurrentWriteError, DataError
+from requorum.etcd.storage.errors import DataError
 from requorum.etcd.storage.membership import voter_ids_of
 from requorum.etcd.storage.protobuf import varint
 from requorum.etcd.upgrade import (
@@ -24,11 +23,10 @@ from requorum.etcd.upgrade import (
     v2_request_pattern,
 )
 from requorum.remote import RemoteError
-from requorum.remote.probes.database import FileHost, read_database
+from requorum.remote.probes.database import FileHost, read_busy_database
 
 _ENTRY_HEAD = r"\x18([\x80-\xff]{0,9}[\x01-\x7f])\x22[\x80-\xff]{0,4}[\x01-\x7f]"
 """Matches the index of a raftpb.Entry, and the length of its data."""
-_ATTEMPTS = 5
 
 
 @dataclass(frozen=True)
@@ -76,19 +74,10 @@ def read_member_obstacles(member: ServingMember) -> Obstacles:
     """Compare a member's database with its member list. Raises DataError and RemoteError."""
     voters = voter_ids_of(member.listed)
     learners = {listed.id for listed in member.listed} - voters
-    db = _read_busy_database(member)
+    db = read_busy_database(member.host, member.snap_dir)
     if voters.isdisjoint(stored.id for stored in db.members):  # etcd may see other files at this path.
         raise DataError(f"the database in {member.snap_dir} belongs to another cluster")
     return compare_members(db, voters, learners)
-
-
-def _read_busy_database(member: ServingMember) -> Db:
-    for _ in range(_ATTEMPTS - 1):
-        try:
-            return read_database(member.host, member.snap_dir, read_db())
-        except ConcurrentWriteError:
-            continue
-    return read_database(member.host, member.snap_dir, read_db())
 
 
 def _has_v2_data(member: ServingMember) -> bool:

@@ -8,7 +8,7 @@ from datetime import datetime
 from pathlib import Path
 
 from requorum.audit.journal.file import Journal
-from requorum.audit.journal.records import CommandRan
+from requorum.audit.journal.records import Checkpoint, CheckpointSource
 from requorum.common.parsing.backup_names import SNAPSHOT
 from requorum.common.problems import Problem
 from requorum.common.times import parse_time
@@ -21,6 +21,7 @@ from requorum.remote import CommandEnded, RemoteError
 from requorum.run.backup.continuity import RecordedRestore, ServingCluster, check_continuity
 from requorum.run.backup.lineage import find_predecessors
 from requorum.run.backup.procedure import NoBackupError, require_local_room
+from requorum.run.checkpoints import Serving, take_checkpoint
 from requorum.statefulset.access.kubectl import Kubectl
 from requorum.statefulset.access.permissions import TO_READ_DATA, require_access
 from requorum.statefulset.access.service_account import prefer_service_account
@@ -30,6 +31,7 @@ from requorum.statefulset.facts.marker import LAST_RESTORE, PLAIN_RESTORE
 from requorum.statefulset.facts.survey import Survey
 from requorum.statefulset.rules.causes import advise_plan, find_pod_cause
 from requorum.statefulset.rules.login import check_asked
+from requorum.statefulset.rules.missing_writes import as_voter
 from requorum.statefulset.run import StatefulSetRun
 
 
@@ -75,6 +77,7 @@ class StatefulSetJob:
         self.cluster = describe_cluster(survey, self._session, Path("reports", self._inventory.cluster))
         cluster_id = f"{survey.members.cluster_id:x}"
         replaced = Lineage.of(survey.workload).replaced_by(cluster_id)
+        checkpoint = take_pods_checkpoint("backup", now, survey, self._session)
         self._session.kubectl.on_command = None  # The manifest has the journal's hash, so nothing may be added.
         return Manifest(
             cluster=self._inventory.cluster,
@@ -89,13 +92,11 @@ class StatefulSetJob:
             predecessors=find_predecessors(cluster_id, self._directory / SNAPSHOT, (), earlier, replaced),
             consistent_index=snapshot.consistent_index,
             member_ids=tuple(f"{member_id:x}" for member_id in sorted(snapshot.member_ids)),
+            checkpoint=checkpoint,
         )
 
     def _record(self, ended: CommandEnded) -> None:
-        record = CommandRan(
-            "backup", ended.host, ended.command, ended.exit, ended.milliseconds, ended.stdout, ended.stderr
-        )
-        self._journal.add(record)
+        self._journal.add(ended.as_record("backup"))
 
 
 def _find_objections(survey: Survey) -> list[Problem]:
@@ -108,7 +109,7 @@ def _find_objections(survey: Survey) -> list[Problem]:
     if not survey.serving:
         return [Problem("backup-no-quorum", "", "No member reports a quorum.", advise_plan())]
     if len(survey.histories) > 1:
-        summary = "The pods serve different data, so it is unknown which has yours."
+        summary = f"The pods serve {len(survey.histories)} different histories, so it is unknown which has your data."
         return [Problem("backup-two-clusters", "", summary, advise_plan())]
     return []
 
@@ -117,6 +118,17 @@ def compare_with_backups(run: StatefulSetRun) -> tuple[list[Problem], str]:
     """Return a problem if the cluster has lost data that its backups have, and what could not be established."""
     cluster = describe_cluster(run.survey, run.session, run.folder.parent) if run.survey.serving else None
     return check_continuity(run.inventory, cluster, quick=run.mode != "checks")
+
+
+def take_pods_checkpoint(
+    source: CheckpointSource, began_at: datetime, survey: Survey, session: Session
+) -> Checkpoint | None:
+    """Record how far the cluster of the serving pods has come."""
+    serving = []
+    for replica in survey.serving:
+        if replica.status:
+            serving.append(Serving(as_voter(survey, replica.name, replica.status.member_id), replica.status))
+    return take_checkpoint(source, began_at, serving, lambda pod: session.etcdctl(survey.workload, pod).status())
 
 
 def describe_cluster(survey: Survey, session: Session, runs: Path) -> ServingCluster:

@@ -15,7 +15,7 @@ from requorum.common.wording import lines
 from requorum.inventory import Inventory
 from requorum.inventory.statefulset import StatefulSetInventory
 from requorum.plugin.cluster import Console, ManagedCluster
-from requorum.plugin.options import RUNBOOK, usage_error
+from requorum.plugin.options import usage_error
 from requorum.plugin.output.layout import labelled
 from requorum.plugin.output.survey import reporting_progress
 from requorum.plugin.steps.definition import Step
@@ -216,10 +216,6 @@ def _refuse_inapplicable(request: Request) -> None:
     if decisions.quota:
         raise usage_error(
             "--quota does not apply to a StatefulSet, so set `quota-backend-bytes` in its template instead."
-        )
-    if request.undelete and not (RUNBOOK / "statefulset/test_5_undelete.py").is_file():
-        raise usage_error(
-            "An undelete needs runbook/statefulset/test_5_undelete.py, which is missing. Update your copy of the runbook."
         )
     given = {
         "--ask-pass": request.ask_pass,

@@ -47,7 +47,7 @@ class PodData:
         if not copy.exists():
             try:
                 self._fetch_moved_aside(member, copy)
-                require_room(run.folder, 0)
+                require_room(run.backup_folder, 0)
             except BaseException:
                 shutil.rmtree(copy, ignore_errors=True)
                 raise
@@ -59,8 +59,7 @@ class PodData:
         inspected = run.scratch / label
         copy = run.backup_folder / inspected.name
         if not copy.exists():
-            require_room(run.folder, sum(path.stat().st_size for path in inspected.glob("member/*/*")))
-            run.backup_folder.mkdir(mode=0o700, exist_ok=True)
+            require_room(run.backup_folder, sum(path.stat().st_size for path in inspected.glob("member/*/*")))
             shutil.move(inspected, copy)
         return copy
 
@@ -74,8 +73,7 @@ class PodData:
             directories = Directories.of(survey.workload, member, name)
             listing = list_volume(shell, directories)
             if listing.member_dir.startswith(f"{directories.own}/"):
-                require_room(run.folder, run.database_size)
-                run.backup_folder.mkdir(mode=0o700, exist_ok=True)
+                require_room(run.backup_folder, run.database_size)
                 fetch_volume(shell, listing, copy)
                 return
         raise DataError("No old files of this recovery were found in the directories requorum-* on the volume")

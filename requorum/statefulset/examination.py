@@ -7,30 +7,40 @@ import time
 from contextlib import suppress
 from dataclasses import replace
 
-from requorum.audit.journal.records import DataState, HostSurveyed, MemberState, StoreMeasured, VerdictGiven
+from requorum.audit.journal.records import DataState, HostSurveyed, MemberState, StoreMeasured
 from requorum.common.problems import Problem, RefusalError
+from requorum.common.request import Request
+from requorum.common.trial import UnreadDataError
+from requorum.common.waiting import wait_out
 from requorum.common.wording import lines
-from requorum.etcd.alarms import CORRUPT, NOSPACE
-from requorum.etcd.bump import Bump
+from requorum.etcd.alarms import CORRUPT, NOSPACE, describe_alarms
+from requorum.etcd.bump import Bump, choose_amount, decide_bump
 from requorum.etcd.config.values import LOCAL_PEER_URL
 from requorum.inventory.decisions import resolve_decisions
 from requorum.offline.local_disk import measure_locally
 from requorum.remote.probes.space import Place, check_room
+from requorum.run.advice import Trial
+from requorum.run.copies import OTHER_DIRECTORY, find_existing
+from requorum.run.damage import describe_skipped_write
 from requorum.run.diagnosis import BumpPlan, Diagnosis
+from requorum.run.old_copies import with_doubt
 from requorum.run.verdict import Verdict
-from requorum.statefulset.access.kubectl import wait_out
 from requorum.statefulset.access.pod_files import survey_certificates
-from requorum.statefulset.backup import compare_with_backups
-from requorum.statefulset.data.snapshot import choose_bump
+from requorum.statefulset.backup import compare_with_backups, take_pods_checkpoint
 from requorum.statefulset.data.start_script import check_join_script, check_start_script
 from requorum.statefulset.facts.survey import Replica, Survey
 from requorum.statefulset.facts.volume import Volume
 from requorum.statefulset.performance import with_performance
 from requorum.statefulset.rules.abort import is_past_no_return, plan_rollback
 from requorum.statefulset.rules.causes import find_pod_cause
-from requorum.statefulset.rules.clocks import check_clocks
-from requorum.statefulset.rules.diagnose import diagnose_statefulset, diagnose_without_volumes, find_faults
+from requorum.statefulset.rules.diagnose import (
+    diagnose_statefulset,
+    diagnose_without_volumes,
+    find_faults,
+    find_problems,
+)
 from requorum.statefulset.rules.missing_writes import add_missing_writes
+from requorum.statefulset.rules.pod_files import check_clocks
 from requorum.statefulset.rules.traps import find_unknown_settings
 from requorum.statefulset.rules.work import Work
 from requorum.statefulset.run import StatefulSetRun
@@ -113,17 +123,18 @@ def _diagnose(run: StatefulSetRun, survey: Survey) -> Diagnosis:
     if run.request.undelete:
         return _diagnose_undelete(run)
     diagnosis = diagnose_statefulset(survey, run.inventory.decisions, inspector, run.name, run.mode)
+
+    def diagnose_again(request: Request) -> list[Problem]:
+        if request.source != run.request.source:
+            raise UnreadDataError  # The inspector has read only what this run's request needs.
+        return find_problems(survey, request.decisions, inspector, run.name)
+
+    diagnosis = Trial(run.request, run.inventory, diagnose_again).review(diagnosis)
     run.volumes = dict(inspector.read)
     run.version = inspector.version
     work = diagnosis.plan(Work)
     if work.rebuild and work.forecast:
         run.given = inspector.given
-        highest = max(volume.highest_revision for volume in run.volumes.values())
-        forecast = replace(work.forecast, highest_revision=max(highest, work.forecast.highest_revision))
-        bump = choose_bump(run.inventory.etcd.bump_revision, forecast, run.version, work.rebuild)
-        diagnosis = diagnosis.with_plan(BumpPlan(bump)).refused(bump.problems)
-    elif work.rebuild and work.rebuild.restored and work.rebuild.restored.bump:
-        diagnosis = diagnosis.with_plan(BumpPlan(Bump(work.rebuild.restored.bump)))
     offsets = {}
     if (work.forecast or work.replacements) and not survey.marker:
         offsets = inspector.clocks(work.final_members)
@@ -132,8 +143,18 @@ def _diagnose(run: StatefulSetRun, survey: Survey) -> Diagnosis:
     idle = [survey.replicas[name] for name in sources if not survey.replicas[name].is_serving]
     has_blank_voter = any(inspector.may_have_voted_blank(pod) for pod in idle if run.volumes[pod.name].wal_end)
     diagnosis = add_missing_writes(
-        diagnosis, survey, run.volumes, offsets, time.time(), has_blank_voter=has_blank_voter
+        diagnosis,
+        survey,
+        run.volumes,
+        offsets,
+        time.time(),
+        has_blank_voter=has_blank_voter,
+        read_checkpoints=run.read_checkpoints,
     )
+    if work.rebuild and work.rebuild.sources:
+        loss = with_doubt(diagnosis.possible_loss, describe_skipped_write(inspector.version))
+        diagnosis = replace(diagnosis, possible_loss=loss)
+    diagnosis = diagnosis.with_plan(BumpPlan(_decide_bump(run, diagnosis)))
     for name in work.start:
         diagnosis = diagnosis.refused(check_start_script(run.session.temporary, survey.workload, survey.replicas[name]))
     for name in work.replaced:
@@ -141,6 +162,19 @@ def _diagnose(run: StatefulSetRun, survey: Survey) -> Diagnosis:
     if work.repairs:  # No reader has run if the pods that are replaced have no volume.
         diagnosis = diagnosis.refused(check_programs(run.session, survey))
     return diagnosis.refused(_check_local_room(run, work))
+
+
+def _decide_bump(run: StatefulSetRun, diagnosis: Diagnosis) -> Bump | None:
+    """Return the bump of a rebuild. Once its snapshot is made, the marker has the amount."""
+    work = diagnosis.plan(Work)
+    if work.rebuild is None:
+        return None
+    if work.forecast is None:
+        restored = work.rebuild.restored
+        return Bump(restored.bump) if restored and restored.bump else None
+    highest = max([work.forecast.highest_revision, *(volume.highest_revision for volume in run.volumes.values())])
+    amount = choose_amount(work.forecast.revision, highest, run.began_at)
+    return decide_bump(run.inventory.etcd.bump_revision, amount, is_lossless=diagnosis.is_lossless)
 
 
 def _diagnose_undelete(run: StatefulSetRun) -> Diagnosis:
@@ -156,10 +190,12 @@ def _check_local_room(run: StatefulSetRun, work: Work) -> list[Problem]:
     needed = run.database_size if work.repairs or run.request.undelete else 0
     if work.forecast:
         needed = work.forecast.size + sum(path.stat().st_size for path in run.scratch.glob("*/member/*/*"))
-    place = Place(
-        "", f"{run.folder} on the control node", measure_locally(run.folder), "Or choose another with `--reports`."
-    )
-    return check_room("backup-no-space", place, needed, "the backups") if needed else []
+    if not needed:
+        return []
+    run.place_copies(needed)
+    room = measure_locally(find_existing(run.backup_folder))
+    place = Place("", f"{run.backup_folder.parent} on the control node", room, OTHER_DIRECTORY)
+    return check_room("backup-no-space", place, needed, "the backups")
 
 
 def record_members(run: StatefulSetRun) -> None:
@@ -204,7 +240,7 @@ def describe_replica(replica: Replica, volume: Volume | None) -> dict[str, str]:
         revision = volume.revision
     etcd = "down"
     if replica.is_serving:
-        etcd = "serving"
+        etcd = describe_alarms(replica.status.errors if replica.status else ()) or "serving"
     elif replica.obstacle:
         etcd = f"cannot ask ({replica.obstacle.value})"
     elif replica.node_error:
@@ -243,22 +279,7 @@ def _data_state(volume: Volume | None) -> str:
 
 
 def record_diagnosis(run: StatefulSetRun) -> None:
-    diagnosis = run.current_diagnosis
     survey = run.survey
-    run.journal.add(
-        VerdictGiven(
-            verdict=diagnosis.verdict.value,
-            proof=diagnosis.proof,
-            advice=diagnosis.advice,
-            survivor="",
-            loss=diagnosis.loss,
-            assessed_loss=diagnosis.possible_loss.assess(run.inventory.pods),
-            hosts=run.inventory.pods,
-            recovery=run.recovery,
-            codes=tuple(dict.fromkeys(problem.code for problem in diagnosis.problems)),
-            decisions=run.inventory.decisions.flags,
-            never_written=diagnosis.never_written,
-            has_alarm=survey.has_alarm(NOSPACE) or survey.has_alarm(CORRUPT),
-            past_no_return=is_past_no_return(survey),
-        )
-    )
+    checkpoint = take_pods_checkpoint("check", run.began_at, survey, run.session) if run.mode == "checks" else None
+    record = run.make_verdict_record(checkpoint, has_alarm=survey.has_alarm(NOSPACE) or survey.has_alarm(CORRUPT))
+    run.journal.add(replace(record, past_no_return=is_past_no_return(survey)))

@@ -128,7 +128,7 @@ class StatefulSet:
         return [
             advise_on_fence(self.survey, self.work),
             *self.advise_on_clients(),
-            *map(Lasting, patroni),
+            *patroni,
             *self.advise_on_causes(),
             describe_removal_hook(self._workload),
         ]
@@ -238,9 +238,14 @@ class StatefulSet:
     def status(self, member: str) -> Status:
         return self._etcdctl(member).status()
 
-    def is_leader(self, member: str) -> bool:
-        status = self.status(member)
-        return status.leader == status.member_id
+    def read_statuses(self) -> dict[str, Status]:
+        """Return the status of each kept member. A plan gets those of the survey, and none of a stopped member."""
+        statuses = {}
+        for name in self.work.kept:
+            status = self.status(name) if self.run.changes else self.survey.replicas[name].status
+            if status:
+                statuses[name] = status
+        return statuses
 
     def alarms(self) -> list[str]:
         return list(self._etcdctl(self.work.kept[0]).status().errors)

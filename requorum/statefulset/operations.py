@@ -7,6 +7,7 @@ from dataclasses import dataclass, replace
 
 from requorum.etcd.versions import capabilities
 from requorum.run.change import Change
+from requorum.run.performance.turns import Turn
 from requorum.run.roles import CONTROL_NODE
 from requorum.statefulset.access.shell import PodShell
 from requorum.statefulset.changes.fence import SetRange, WithdrawPod
@@ -143,20 +144,14 @@ class Operations:
             changes += self.move_fence()
         return changes
 
-    def free_space(self) -> list[Change]:
-        kept = self.run.work.kept
-        size = self.run.database_size
-        changes: list[Change] = [
+    def compact(self) -> list[Change]:
+        return [
             PassNoReturn(CONTROL_NODE, self._workload),
-            Maintain(kept[0], self._workload, "compact", size),
+            Maintain(self.run.work.kept[0], self._workload, "compact", self.run.database_size),
         ]
-        if not self.run.work.is_nearly_full:  # Otherwise clients write, and a later step verifies each member.
-            for name in kept:
-                changes += self.defragment(name)
-        return changes
 
-    def defragment(self, member: str) -> list[Change]:
-        return [Maintain(member, self._workload, "defrag", self.run.database_size)]
+    def defragment(self, turn: Turn) -> list[Change]:
+        return [Maintain(turn.name, self._workload, "defrag", self.run.database_size, turn)]
 
     def disarm(self) -> list[Change]:
         return [Maintain(self.run.work.kept[0], self._workload, "alarm disarm", 0)]

@@ -20,6 +20,7 @@ from requorum.run.verdict import Verdict
 from requorum.statefulset.access.etcdctl import Etcdctl
 from requorum.statefulset.access.metrics import MetricsReader
 from requorum.statefulset.facts.survey import Replica
+from requorum.statefulset.rules.probes import find_tolerated_pause
 from requorum.statefulset.rules.quota import find_quota
 from requorum.statefulset.rules.rollout import advise_on_quota
 from requorum.statefulset.rules.traps import check_volume_room
@@ -66,6 +67,15 @@ class PodMember(Member):
         with suppress(RefusalError, RemoteError):
             return self.run.inspector.served(self.replica).live_size
         return None
+
+    def read_shortest_lease(self) -> float | None:
+        with suppress(RemoteError):
+            return self.run.session.client(self.run.survey.workload, self.name).read_shortest_lease()
+        return None
+
+    @property
+    def probe_seconds(self) -> float:
+        return find_tolerated_pause(self.etcdctl.pod.container)
 
     def compact_command(self, revision: int) -> str:
         return self.etcdctl.advise("compact", "--physical", str(revision), seconds=_MAINTENANCE_SECONDS)

@@ -4,12 +4,15 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterator, Mapping
 from dataclasses import replace
+from functools import partial
 
 from requorum.audit import plan_file
 from requorum.audit.journal.records import Record, RepairFound, SnapshotGiven
 from requorum.audit.report import terms
 from requorum.audit.report.terms import Terms
 from requorum.common import invocation
+from requorum.common.consent import Consent
+from requorum.common.no_auth import describe_accepted
 from requorum.common.text import plural
 from requorum.common.wording import Routine, lines
 from requorum.etcd.snapshot import LATEST
@@ -51,30 +54,17 @@ class Recovery(Description[StatefulSetRun]):
     def records(self) -> Iterator[Record]:
         work = self.run.work
         bump = self.run.bump.amount if self.run.bump else 0
-        is_rebuild = self._is_from_volumes
+        record_snapshot = partial(SnapshotGiven, is_rebuild=self._is_from_volumes, copies_old_data=True)
         if forecast := work.forecast:
-            snapshot = SnapshotGiven(
-                forecast.source, forecast.sha256, forecast.revision, True, bump, keys=forecast.key_count
-            )
             yield replace(
-                snapshot,
-                notes=forecast.notes,
+                record_snapshot(forecast.source, forecast.sha256, forecast.revision, True, bump),
+                keys=forecast.key_count,
+                notes=(*forecast.notes, *self._describe_open_access()),
                 to_revision="" if forecast.sha256 else LATEST,
-                is_rebuild=is_rebuild,
-                copies_old_data=True,
             )
         elif work.rebuild and (restored := work.rebuild.restored):
             source = f"the snapshot of run {work.rebuild.name}"
-            yield SnapshotGiven(
-                source,
-                "",
-                restored.revision - bump,
-                True,
-                bump,
-                keys=restored.key_count,
-                is_rebuild=is_rebuild,
-                copies_old_data=True,
-            )
+            yield record_snapshot(source, "", restored.revision - bump, True, bump, keys=restored.key_count)
         elif work.repairs or work.start or work.moves_fence:
             steps = ("test_remove_old_members", "test_free_space")
             is_alone = bool(self.run.survey.serving)
@@ -157,13 +147,11 @@ class Recovery(Description[StatefulSetRun]):
             contents = f"{plural(forecast.key_count, 'key')} at revision {forecast.revision}"
             yield "Back up", "Every volume is copied to this machine. Its old files also stay on it, moved aside."
             yield self.terms.noun.capitalize(), f"{pods}, as a new cluster from {forecast.source}: {contents}."
+            yield from (("Warning", text) for text in self._describe_open_access())
         else:
             yield self.terms.noun.capitalize(), f"{pods}, from the snapshot that an earlier run has put on the volumes."
-        if self.run.bump:
-            yield (
-                "Revision",
-                self.run.bump.announcement if self.run.bump.amount else Routine(self.run.bump.announcement),
-            )
+        if bump := self.run.bump:
+            yield "Revision", bump.announcement if bump.amount else Routine(bump.announcement)
         if clusters := self.run.work.patroni:
             yield from make_plan(clusters, self.run.inventory.decisions).notices
 
@@ -184,6 +172,15 @@ class Recovery(Description[StatefulSetRun]):
         if names := work.rebuild.pods if work.rebuild else work.replaced:
             mount = self.run.survey.workload.data_storage(names[0]).path
             yield "old files", f"They stay in {mount}/requorum-* on the volume of {', '.join(names)}."
+        if work.forecast and work.forecast.v2_loss:
+            yield "v2 data", work.forecast.v2_loss
+        yield from (("warning", text) for text in self._describe_open_access())
+
+    def _describe_open_access(self) -> tuple[str, ...]:
+        forecast = self.run.work.forecast
+        if forecast is None:
+            return ()
+        return describe_accepted(Consent(self.run.inventory.decisions), is_enabled=forecast.users is not None)
 
     def plan_roles(self) -> Mapping[str, Collection[str]]:
         work = self.run.work

@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 from contextlib import ExitStack, closing
+from dataclasses import replace
 from functools import cached_property
 from itertools import combinations
 
 from requorum.common.problems import Problem
 from requorum.etcd.api.responses import Hash
 from requorum.etcd.identity import initial_cluster_id, initial_member_id
+from requorum.etcd.restore import can_bump_on_restore
 from requorum.offline.backups.snapshot_file import SnapshotError, read_users
 from requorum.offline.salvage.compaction import compact_snapshot
 from requorum.plugin.steps.step import note
@@ -63,8 +65,10 @@ class StoppedVolumes:
             PodSandbox(shell, run.version), self._forecast, run.snapshot_path, run.work.patroni
         )
         self._ingredients.close()  # Its temporary files can be as large as the snapshot.
-        if run.work.compacts_snapshot:
-            snapshot = compact_snapshot(snapshot, PodSandbox(shell, run.version))
+        bump = run.bump.amount if run.bump else 0
+        bumps_file = bool(bump) and not can_bump_on_restore(snapshot, [run.version])
+        if run.work.compacts_snapshot or bumps_file:
+            snapshot = compact_snapshot(snapshot, PodSandbox(shell, run.version), bump if bumps_file else 0)
         users = read_users(snapshot)
         if users is not None:  # The forecast does not know a password that was set in the WAL.
             workload = run.survey.workload
@@ -73,7 +77,9 @@ class StoppedVolumes:
                 raise SnapshotError(problems[0])
         peers = [run.survey.replicas[name].settings.peer_urls for name in run.rebuild.pods]
         cluster_id = initial_cluster_id(initial_member_id(urls, run.rebuild.token) for urls in peers)
-        return describe_restored(snapshot, run.bump.amount if run.bump else 0, cluster_id)
+        if bumps_file:
+            return replace(describe_restored(snapshot, 0, cluster_id), bump=bump, is_bumped_in_file=True)
+        return describe_restored(snapshot, bump, cluster_id)
 
     @cached_property
     def _ingredients(self) -> Ingredients:
@@ -120,7 +126,7 @@ def compare_with_snapshot(run: StatefulSetRun, member: str) -> list[Problem]:
     summary = f"It does not have the snapshot's keys at revision {restored.revision} of cluster {restored.cluster_id}."
     remedy = (
         "Check whether the pod's start script has replaced the data. Once that is corrected, give `--restore` "
-        "the file backup/snapshot.db from the reports of this recovery."
+        "the file snapshot.db among the fetched copies of this recovery."
     )
     return [Problem("member-differs-from-snapshot", member, summary, remedy)]
 

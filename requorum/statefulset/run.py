@@ -4,14 +4,14 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from contextlib import ExitStack, closing
-from dataclasses import dataclass, field, fields
+from dataclasses import dataclass, field
 from enum import Enum
 from functools import cached_property
 from pathlib import Path
-from typing import Any
 
 from requorum.common.consent import LossKind
 from requorum.common.request import UndeleteRequest
+from requorum.etcd.config.agreement import MemberSettings
 from requorum.etcd.snapshot import Snapshot
 from requorum.inventory.statefulset import StatefulSetInventory
 from requorum.remote import temp_directory
@@ -112,19 +112,11 @@ class StatefulSetRun(BaseRun):
     """The lock as this run found it."""
 
     def __post_init__(self) -> None:
-        self._open_journal()
+        super().__post_init__()
         holder = f"run {self.name} by {self.operator} ({self.token})"
         kubectl = Kubectl(self.inventory.target, self._record_command)
         self.session = Session(kubectl, self.inventory.etcd.auth, holder, may_create_pods=self.mode != "checks")
         self._cleanup = ExitStack()
-
-    def __getstate__(self) -> dict[str, Any]:
-        """Return what a worker needs: the fields. It opens its own session and journal."""
-        return {shared.name: getattr(self, shared.name) for shared in fields(self)}
-
-    def __setstate__(self, state: dict[str, Any]) -> None:
-        self.__dict__.update(state)
-        self.__post_init__()
 
     @cached_property
     def inspector(self) -> VolumeInspector:
@@ -149,11 +141,20 @@ class StatefulSetRun(BaseRun):
         if self.surveyed:
             self.session.prepare(self.surveyed, self.database_size + 2 * SEGMENT if self.work.forecast else 0)
 
+    def member_settings(self) -> list[MemberSettings]:
+        members = []
+        for name, replica in self.survey.replicas.items():
+            if replica.pod:
+                version = replica.status.version if replica.status else ""
+                settings = self.survey.workload.comparable_settings(name, replica.pod)
+                members.append(MemberSettings(name, version, settings, replica.is_serving, _advise_on_settings))
+        return members
+
     def executor(self, step: str) -> Executor:
         self.prepare_session()
         shells = {name: MemberShell(self.session, name) for name in (CONTROL_NODE, *self.inventory.pods)}
         model = Model() if self.mode == "plan" else None
-        return Executor(shells, self.journal, step, model=model, alive=self.has_controller)
+        return Executor(shells, self.journal, step, model=model, alive=self.has_controller, fetched=self.backup_folder)
 
     @property
     def survey(self) -> Survey:
@@ -263,3 +264,11 @@ class StatefulSetRun(BaseRun):
             roles[On.STAGED] = work.rebuild.pods
             roles[On.SANDBOX] = work.rebuild.pods[:1]
         return roles
+
+
+def _advise_on_settings(values: Mapping[str, str]) -> str:
+    settings = " and ".join(f"`{name}={value}`" for name, value in values.items())
+    return (
+        f"The pods were started with different settings. Give the pod template or its ConfigMap {settings}, unless the "
+        "other value is intended. Then let the pods that differ be replaced, one at a time, while all others serve."
+    )

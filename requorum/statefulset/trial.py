@@ -45,9 +45,8 @@ def check_scheduling(session: Session, survey: Survey, restarted: Iterable[str])
             return None
         try:
             message = session.temporary.try_scheduling(survey.workload, replica.pod)
-        except (
-            PodRefusedError
-        ):  # The recovery does not need this pod, and `check_admission` has tried those that it does.
+        except PodRefusedError:
+            # The recovery does not need this pod, and `check_admission` has tried those that it does.
             return None
         if not message or _LACKS_ROOM.search(message):
             return None
@@ -65,7 +64,7 @@ def check_admission(
 
     `source` is a member of which a snapshot is saved, whatever the work is.
     """
-    restarted = {*work.start, *work.replaced}
+    restarted = set(work.restarted)
     # A client saves the snapshot of a repair. It also shows whether a rebuild's pods get their storage, because it
     # fits into a quota that has no room for them yet.
     sources = work.kept[:1] if work.repairs or session.work_space else ()

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from requorum.k3s.api import ALWAYS, On, Servers, note, precondition, require, step
+from requorum.k3s.internal import ALWAYS, On, Servers, note, precondition, require, step
 
 
 @step(10, "Find the next stage of the recovery", on=On.CONTROL_NODE, when=ALWAYS)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from requorum.statefulset.api import (
+from requorum.statefulset.internal import (
     ACTS,
     ALWAYS,
     On,

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from requorum.statefulset.api import ACTS, On, StatefulSet, postcondition, require, step
+from requorum.statefulset.internal import ACTS, On, StatefulSet, postcondition, require, step
 
 
 @step(37.5, "Check Patroni's election", on=On.PATRONI_ONCE, when=ACTS)

@@ -8,7 +8,7 @@ from __future__ import annotations
 from contextlib import closing
 from pathlib import PurePosixPath
 
-from requorum.statefulset.api import (
+from requorum.statefulset.internal import (
     ACTS,
     CHECKSUMS,
     On,

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from requorum.statefulset.api import (
+from requorum.statefulset.internal import (
     ACTS,
     ALWAYS,
     Defragmentation,
@@ -46,8 +46,13 @@ def test_remove_old_members(statefulset: StatefulSet) -> None:
 @step(51, "Compact and defragment", on=On.QUOTA_ONCE, when=ACTS)
 def test_free_space(statefulset: StatefulSet) -> None:
     """A member does not serve while it is defragmented, so they take turns."""
+    work = statefulset.work
     with action("drop the old revisions, and shrink the databases") as executor:
-        executor.apply(statefulset.operations.free_space())
+        executor.apply(statefulset.operations.compact())
+        if not work.is_nearly_full:  # Otherwise clients write, and the next step verifies each member.
+            consent = statefulset.run.inventory.consent
+            for turn in take_turns(work.kept, statefulset.read_statuses, consent, is_outage=True):
+                executor.apply(statefulset.operations.defragment(turn))
     with postcondition("every database is below its quota", otherwise="Raise the quota in the StatefulSet, and rerun."):
         wait_for(statefulset.over_quota, [])
 
@@ -57,6 +62,7 @@ def test_defragment(statefulset: StatefulSet) -> None:
     """Clients keep writing, so every member must serve again before the next one begins."""
     plan = statefulset.run.current_diagnosis.plan(Defragmentation)
     members = statefulset.work.kept
+    consent = statefulset.run.inventory.consent
 
     def verify(name: str) -> None:
         wait_for(lambda: statefulset.check_serving(members), [], statefulset.start_seconds)
@@ -65,10 +71,10 @@ def test_defragment(statefulset: StatefulSet) -> None:
     with precondition("every member serves"):
         wait_for(lambda: statefulset.check_serving(members), [])
     with action("defragment one member at a time, and verify it") as executor:
-        for name in take_turns(plan.names, statefulset.is_leader):
-            executor.apply(statefulset.operations.defragment(name))
+        for turn in take_turns(plan.names, statefulset.read_statuses, consent, is_outage=False):
+            executor.apply(statefulset.operations.defragment(turn))
             if statefulset.run.changes:
-                verify(name)
+                verify(turn.name)
     with postcondition("the members serve the same data"):
         wait_for(lambda: statefulset.check_agreement(members), [], timeout=60)
 

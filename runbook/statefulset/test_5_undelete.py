@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from requorum.statefulset.api import (
+from requorum.statefulset.internal import (
     UNDELETE,
     On,
     PodHost,
@@ -43,5 +43,5 @@ def test_finish_undelete(statefulset: StatefulSet) -> None:
     """The pods of an interrupted run are removed too."""
     with action("remove the temporary pods") as executor:
         executor.apply(Undelete(statefulset.run).finish())
-    with postcondition("the snapshot stays in the run's directory"):
+    with postcondition("the snapshot stays on the control node"):
         assert statefulset.run.snapshot_path.is_file()

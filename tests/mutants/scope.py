@@ -11,8 +11,9 @@ REPORTS = ROOT / "reports/mutants"
 
 COMPLETE = (
     "requorum/common/consent.py",
-    "requorum/hosts/diagnosis/assessment/selection.py",
-    "requorum/hosts/diagnosis/assessment/survivor.py",
+    "requorum/etcd/survival/decision.py",
+    "requorum/etcd/survival/histories.py",
+    "requorum/etcd/survival/records.py",
 )
 """Every mutant of these modules is run."""
 
@@ -39,6 +40,7 @@ JUDGES = (
     "tests/unit/common",
     "tests/unit/compat/test_released_observations.py",
     "tests/unit/etcd/api",
+    "tests/unit/etcd/survival",
     "tests/unit/hosts",
     "tests/unit/k3s",
     "tests/unit/offline",

@@ -38,7 +38,6 @@ from pathlib import Path
 from types import SimpleNamespace as Fake
 
 import pytest
-import testinfra.host
 
 from requorum.common.imports import quick_imports
 
@@ -48,7 +47,7 @@ with quick_imports():
     from requorum.run.loss import Loss
     from requorum.hosts.changes.model import HostModel
     from requorum.hosts.recovery.fixtures.cluster import Cluster
-    from requorum.remote import testinfra_host
+    from requorum.hosts.recovery.host import Host
     from requorum.hosts.recovery.run import Run
     from requorum.hosts.survey.surveyor import PendingRead
     from requorum.plugin import options
@@ -110,8 +109,8 @@ Cluster.diagnose_again = lambda cluster, afresh=(): replace(
 
 
 @pytest.fixture
-def host(request: pytest.FixtureRequest, target: str) -> testinfra.host.Host:
-    return testinfra_host(current_run(request.config).remotes[target])
+def host(request: pytest.FixtureRequest, target: str) -> Host:
+    return Host(current_run(request.config), target)
 """
 
 STEPS = """
@@ -124,6 +123,7 @@ from pathlib import Path
 from requorum.run.change import Change, ChangeFailedError
 from requorum.remote import ConnectionLostError
 from requorum.api import ABORT, ALWAYS, LOST, action, postcondition, precondition, require, step
+from requorum.internal import role
 
 HERE = Path(__file__).parent.parent
 FAULTS = json.loads(os.environ.get("FAULTS", "{}"))
@@ -191,18 +191,18 @@ def test_look(cluster):
 
 
 @step(20, "Touch the others", on="others", when=LOST, parallel=True)
-def test_others(etcd):
-    run_phases(20, etcd.name)
+def test_others(host):
+    run_phases(20, host.name)
 
 
 @step(30, "Touch the survivor", on="survivor", when=LOST, destructive=True)
-def test_survivor(etcd):
-    run_phases(30, etcd.name)
+def test_survivor(host):
+    run_phases(30, host.name)
 
 
 @step(40, "Touch one by one", on="joiners", when=LOST)
-def test_joiners(etcd):
-    run_phases(40, etcd.name)
+def test_joiners(host):
+    run_phases(40, host.name)
 
 
 @step(90, "Check that it can be undone", on="bastion", when=ABORT)
@@ -212,14 +212,19 @@ def test_can_be_undone(cluster):
         require(plan.problems)
 
 
-@step(91, "Undo the survivor", on="kept", when=ABORT)
-def test_undo_survivor(etcd):
-    run_phases(91, etcd.name)
+@step(91, "Undo the survivor", on="survivor", when=ABORT)
+def test_undo_survivor(host):
+    run_phases(91, host.name)
 
 
-@step(92, "Undo the others", on="set aside", when=ABORT, parallel=True)
-def test_undo_others(etcd):
-    run_phases(92, etcd.name)
+@role
+def marked_others(roles):
+    return set(roles.rollback_plan.hosts) - {roles.rollback_plan.survivor}
+
+
+@step(92, "Undo the others", on=marked_others, when=ABORT, parallel=True)
+def test_undo_others(host):
+    run_phases(92, host.name)
 """
 
 Kind = TypeVar("Kind")

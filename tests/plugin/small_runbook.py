@@ -34,7 +34,7 @@ import requorum
 package = sys.modules["requorum.plugin"] = types.ModuleType("requorum.plugin")
 package.__path__ = [str(Path(requorum.__file__).parent / "plugin")]
 
-from requorum.plugin.scheduling import barriers
+from requorum.plugin.scheduling import barriers, scheduler
 from requorum.plugin.scheduling.ordering import Place
 
 HERE = Path(__file__).parent
@@ -68,10 +68,14 @@ def pytest_addoption(parser):
 
 def pytest_configure(config):
     config.addinivalue_line("markers", "place(number, parallel=False, blocks=True): a step's position")
-    barriers.install(
-        config, place_of, block_on_failure=not config.option.preconditions,
-        on_not_run=lambda nodeid, why: note("not_run", nodeid=nodeid, why=why),
-    )
+    if hasattr(config, "workerinput"):
+        plugin = scheduler.Gate(config, place_of)
+    else:
+        plugin = barriers.Barriers(
+            config, place_of, not config.option.preconditions,
+            lambda nodeid, why: note("not_run", nodeid=nodeid, why=why), lambda: None,
+        )
+    config.pluginmanager.register(plugin, barriers.NAME)
 
 
 def pytest_collection_modifyitems(items):

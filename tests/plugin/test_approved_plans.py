@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from requorum.audit.journal.records import ChangeEnded, Confirmed, PlanRecorded, StepBegan
+from requorum.audit.journal.records import ChangeEnded, Confirmed, PlanRecorded, StepBegan, StepEnded
 from tests.plugin.sites import Sites
 from tests.plugin.small_project import ORDER, Project
 
@@ -193,3 +193,45 @@ def test_a_file_that_is_no_plan_for_this_cluster(project: Project) -> None:
         project.run(f"--plan-file={plan}").assert_output(USAGE, message, "Nothing was changed")
     project.run("--plan-file=absent.json").assert_output(USAGE, "`absent.json` cannot be read: No such file")
     assert set(project.reports.glob("small/*")) == before
+
+
+# It has the number, the title, the function's name and the hosts of a shipped step.
+TWIN_STEP = """
+@step(20, "Touch the others", on="others", when=LOST, parallel=True)
+def test_others(host):
+    with action("touch it too"):
+        assert not pathlib.Path("BASE/broken").exists(), "the pager is down"
+        host.run("touch %s", f"BASE/told {host.name}")
+"""
+
+
+@both
+def test_a_site_step_may_have_the_number_of_a_shipped_one(
+    project: Project, tmp_path: Path, args: tuple[str, ...]
+) -> None:
+    sites = Sites(project, tmp_path)
+    sites.write("site/runbook/test_twin.py", TWIN_STEP)
+    shipped = ["test_others[b]", "test_others[c]"]
+    twins = [f"site:site/runbook/test_twin.py::{step}" for step in shipped]
+    plan = approve(project)
+    planned = [change["step"] for change in json.loads(plan.read_text())["changes"] if change["number"] == "20"]
+    assert planned == [*shipped, *twins]
+
+    (tmp_path / "broken").touch()
+    project.run("--plan-file", str(plan), *args).assert_output(1, "failed Step 20 (Touch the others (site)) on")
+    outcomes = {end.step: end.outcome for end in project.records(StepEnded)}
+    assert [outcomes[step] for step in (*shipped, twins[0])] == ["passed", "passed", "failed"]
+    assert project.applied == ["20 b", "20 c"]
+    assert sites.allure(f"small: {shipped[0]}")["status"] == "passed"
+    assert sites.allure(twins[0])["status"] == "failed"
+
+    (tmp_path / "broken").unlink()
+    fake_marker(project, plan)
+    result = project.run("--plan-file", str(plan), *args)
+    result.assert_output(0, "resumes under it", "20 b: Touch the others (site)", "7 done as planned")
+    began = [record.step for record in project.records(StepBegan) if "test_others" in record.step]
+    assert [sorted(began[:2]), sorted(began[2:])] == [shipped, twins]
+    assert sorted(path.name for path in tmp_path.glob("told *")) == ["told b", "told c"]
+    report = (sites.run_directory / "report.html").read_text()
+    for title in ("Touch the others", "Touch the others (site)"):
+        assert report.count(f"<h3>20 · {title}</h3>") == 4, "it shows two runs, each on two hosts"

@@ -87,7 +87,7 @@ def test_an_interrupted_check_has_a_result(tmp_path: Path, metrics: Path) -> Non
 
 def test_unwritten_metrics_fail_a_check_that_passed(tmp_path: Path) -> None:
     inventory(tmp_path, "prod")
-    document = document_of(tmp_path, "check -i prod.yaml --prometheus none/m.prom -- -k backup", 1)
+    document = document_of(tmp_path, "check -i prod.yaml --prometheus none/m.prom -- -k test_newest_backup", 1)
     assert (document["class"], document["clusters"][0]["exit"]) == ("failed", 0)
     assert "m.prom cannot be written" in document["message"]
 

@@ -5,10 +5,12 @@ from __future__ import annotations
 import os
 import re
 from contextlib import suppress
+from pathlib import Path
 
 import pytest
 
 from requorum.audit.journal.records import Ended
+from tests.plugin.sites import Sites
 from tests.plugin.small_project import CONFTEST, STEPS, Project
 
 TYPED = "requorum recover -i inventory.yaml"
@@ -59,6 +61,13 @@ def test_a_host_with_nothing_to_do_is_not_listed(project: Project) -> None:
     assert "ok 20 Touch the others, on b" in steps_in(project.run().output)
 
 
+def test_a_site_step_with_a_shipped_number_has_its_own_line(project: Project, tmp_path: Path) -> None:
+    source = '@step(20, "Touch the others", on="others")\ndef test_others():\n    pass\n'
+    Sites(project, tmp_path).write("site/runbook/test_twin.py", source)
+    lines = [line for line in steps_in(project.run().output) if " 20 " in line]
+    assert lines == ["ok 20 Touch the others, on b, c", "ok 20 Touch the others (site), on b, c"]
+
+
 def test_verbose_keeps_the_full_listing(project: Project) -> None:
     project.run("-v").assert_output(0, "test session starts", "control node: Look", "20 b: Touch", "20 c: Touch")
 
@@ -77,9 +86,9 @@ def test_notes_and_manual_tasks_of_an_unlisted_step_are_shown(project: Project) 
 from requorum.api import note
 
 @step(15, "Only look", on="others", when=LOST, parallel=True)
-def test_notes(etcd):
+def test_notes(host):
     note("The disk is slow.")
-    note(f"Replace the disk of {etcd.name}.", topic="manual-task")
+    note(f"Replace the disk of {host.name}.", topic="manual-task")
 """
     (project.folder / "runbook/test_1_all.py").write_text(STEPS + step)
     result = project.run()
@@ -120,7 +129,7 @@ def test_an_interrupted_change_is_unknown(project: Project, args: tuple[str, ...
 
 
 def test_a_bug_keeps_its_traceback(project: Project) -> None:
-    edit(project, "runbook/test_1_all.py", "run_phases(30, etcd.name)", "1 / 0")
+    edit(project, "runbook/test_1_all.py", "run_phases(30, host.name)", "1 / 0")
     result = project.run()
     assert (result.exit, "in test_survivor\n    1 / 0" in result.output) == (1, True), result.output
 

@@ -40,8 +40,8 @@ A, B = "a: {address: 127.0.0.1}", "b: {address: 127.0.0.2}"
 INVENTORIES = [
     ("empty", b"", ["expected an inventory, found an empty file", "inventories/external.yaml"]),
     ("comment only", b"# nothing yet\n", ["found no content"]),
-    ("binary", b"cluster: prod\n\x00\x01\x02", ["found binary data", "is this the right file?"]),
-    ("not utf-8", b"cluster: pr\xf6d\n", ["the byte 0xf6", "save the file as UTF-8"]),
+    ("binary", b"cluster: prod\n\x00\x01\x02", ["found binary data", "if this is the right file"]),
+    ("not utf-8", b"cluster: pr\xf6d\n", [":1: ", "a byte that is not UTF-8", "save the file as UTF-8"]),
     ("tab", b"cluster: prod\netcd:\n\thosts: {}\n", [":3: ", "found a tab", "replace tabs with spaces"]),
     ("no yaml", b"cluster: [prod\n", [":1: ", "a syntax error", "close the `[` in column 10"]),
     ("list", b"- prod\n", ["found a list"]),
@@ -287,7 +287,7 @@ def test_a_closed_ssh_port_makes_the_verdict_unproven(good: str, reports: Path, 
     """This is not a usage error. Harmless pytest options do not change the result."""
     result = run(RUNBOOK, good, f"--reports={reports}", *args)
     result.assert_output(
-        REFUSED, "unproven", "127.0.0.1 port 1 refuses connections", "Check `port:` in the inventory",
+        REFUSED, "unproven", "127.0.0.1 port 1 refuses connections", "`port:` in an inventory",
         "Nothing was changed", "report.html",
     )  # fmt: skip
     assert len(list(reports.glob("prod/*/summary.json"))) == 1

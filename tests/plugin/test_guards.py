@@ -57,9 +57,7 @@ def test_a_host_fixture_of_a_plugin_does_not_replace_ours(project: Project) -> N
     (project.folder / "other_host.py").write_text(HOST)
     steps = project.folder / "runbook" / "test_1_all.py"
     steps.write_text(
-        STEPS.replace(
-            "def test_survivor(etcd):", "def test_survivor(etcd, host):\n    assert host.backend.NAME != 'local'"
-        )
+        STEPS.replace("def test_survivor(host):", "def test_survivor(host):\n    assert host.backend.NAME != 'local'")
     )
     result = project.run("-p", "other_host")
     assert result.exit == 0, result.output
@@ -147,7 +145,7 @@ def test_other_tests_are_left_alone() -> None:
     ("text", "part"),
     [
         ("--help", "--inventory=FILE"),
-        ("--fixtures", "etcd"),
+        ("--fixtures", "cluster"),
         ("--markers", "@pytest.mark.rehearsal"),
         ("--version", "pytest"),
     ],

@@ -12,7 +12,6 @@ from tests.plugin.small_project import Project
 
 STEPS = Path(__file__).parents[2] / "runbook/test_platform_kubernetes.py"
 SURVEY = """
-from requorum.hosts.recovery.host import Host
 from requorum.remote import Remote, Result
 from tests.unit import builders
 from tests.unit.hosts.clients.kubernetes.planned_steps import stacked
@@ -37,11 +36,6 @@ def never_connect(remote):
 
 inspection.examine, Remote._connected = kubernetes_survey, never_connect
 Remote.run = lambda remote, script, **options: Result(script, 0, "", "", 0)  # no earlier snapshots, and no full disk
-
-
-@pytest.fixture
-def host(request, target):
-    return Host(current_run(request.config), target)
 """
 
 

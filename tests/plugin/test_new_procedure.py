@@ -21,7 +21,6 @@ from requorum.hosts.procedures.repair import Repair
 class ClearAlarm(Repair):
     name, title = "alarm", "Clear the alarm"
     no_return, no_return_steps = "clearing the alarm", ("test_clear",)
-    steps_file = "test_alarm.py"
     corrects = ("quota-too-small",)
 
     def find(self):
@@ -55,38 +54,38 @@ def test_prepare(cluster):
 
 
 @step(32, "Clear the alarm", on=ClearAlarm.role(), when=ACTS)
-def test_clear(etcd):
-    run_phases(32, etcd.name)
+def test_clear(host):
+    run_phases(32, host.name)
 
 
 @step(93, "Undo the preparation", on=ClearAlarm.role(), when=ABORT)
-def test_undo(etcd):
-    run_phases(93, etcd.name)
+def test_undo(host):
+    run_phases(93, host.name)
 """
 
 SHARED_STEPS = """
 from fake_steps import HERE, test_can_be_undone, test_look, test_survivor
-from requorum.api import ACTS, Role, operations, precondition, step, uncorrected
+from requorum.api import ACTS, Role, operations, precondition, step
+from requorum.internal import uncorrected
 from requorum.common.problems import Problem
 
 
 @step(12, "Check the host", on=Role.REACHED, when=ACTS)
-def test_preflight(etcd, cluster):
-    other, quota = (Problem(code, etcd.name, "Found.") for code in ("not-root", "quota-too-small"))
+def test_preflight(host, cluster):
+    other, quota = (Problem(code, host.name, "Found.") for code in ("not-root", "quota-too-small"))
     with precondition("only the repair's own problem is waived, and only on its hosts"):
-        is_repaired = etcd.name in cluster.diagnosis.repairs[0].hosts
+        is_repaired = host.name in cluster.diagnosis.repairs[0].hosts
         assert uncorrected(cluster.run, [other, quota]) == ([other] if is_repaired else [other, quota])
 
 
 @step(20, "Write the marker", on=Role.AFFECTED, when=ACTS)
-def test_write_marker(etcd, cluster):
+def test_write_marker(host, cluster):
     if cluster.run.changes:
-        (HERE / f"marker {etcd.name}").write_text(operations.marker.marker_for(etcd.surveyed, cluster.marker).text())
+        (HERE / f"marker {host.name}").write_text(operations.marker.marker_for(host.facts, cluster.marker).text())
 """
 
 FAKE_HOSTS = """
 from alarm import ClearAlarm
-from requorum.common import bundle
 from requorum.hosts.recovery import locks
 from requorum.hosts.survey.authentication import LoginCheck
 from requorum.hosts.facts import marker
@@ -95,7 +94,6 @@ from requorum.remote import Remote, Result
 from tests.unit import builders
 
 registry.REPAIRS.append(ClearAlarm)
-bundle.ROOT = HERE
 
 
 def fake_host(number):
@@ -175,19 +173,8 @@ def test_past_its_point_of_no_return_a_repair_is_resumed_from_the_marker(project
     assert json.loads(marker.read_text())["repairs"] == [{**begun, "hosts": [name(1), name(2)]}]
 
 
-def test_a_runbook_without_the_steps_neither_begins_nor_resumes_the_repair(project: Project) -> None:
-    project.run(verdict="healthy", full="1", **{f"32 {name(1)}": "cut before"}).assert_output(2)
-    (project.folder / "runbook/test_alarm.py").unlink()
-    project.run(verdict="healthy", full="1").assert_output(6, "[repair-unknown]", "test_alarm.py")
-    for marker in project.folder.glob("marker *"):
-        marker.unlink()
-    project.run(verdict="healthy", full="1").assert_output(0, "There is nothing to do.")
-    assert project.applied == [f"31 {name(1)}"]
-
-
 def test_flags_are_checked_and_recorded(project: Project) -> None:
     project.run("--lost", "etcd-1", verdict="lost").assert_output(4, f"Did you mean {name(1)}?")
-    project.run("--quota=8GiB").assert_output(4, "--quota needs runbook/")
     project.run("--plan", "--survivor", name(0), verdict="lost", full="0").assert_output(0, "Decided: `--survivor")
     assert json.loads(newest(project, "plan.json"))["basis"]["decisions"] == [f"--survivor {name(0)}"]
 

@@ -34,42 +34,47 @@ def test_flannel(host: Host):
 
 
 @step(21, "Back up", on=Role.AFFECTED, when=ACTS, parallel=True)
-def test_back_up(etcd):
-    run_phases(21, etcd.name)
+def test_back_up(host):
+    run_phases(21, host.name)
 
 
 @step(30, "Fence", on=Role.OTHERS, when=ACTS, parallel=True)
-def test_fence(etcd):
-    run_phases(30, etcd.name)
+def test_fence(host):
+    run_phases(30, host.name)
 
 
 @step(30.1, "Try the fence", on=Role.OTHERS, when=ACTS)
-def test_try_fence(etcd):
-    if FAULTS.get(f"30.1 {etcd.name}"):
-        run_phases(30.1, etcd.name)
+def test_try_fence(host):
+    if FAULTS.get(f"30.1 {host.name}"):
+        run_phases(30.1, host.name)
 
 
 @step(35, "Edit Flannel", on=Role.FLANNEL, when=ACTS)
-def test_edit_flannel(etcd):
-    run_phases(35, etcd.name)
+def test_edit_flannel(host):
+    run_phases(35, host.name)
 
 
 @step(42, "Force", on=Role.SURVIVOR, when=LOST)
-def test_force(etcd, cluster):
+def test_force(host, cluster):
     with precondition("every other host is fenced", after=30):
         assert cluster.unfenced() == []
     (HERE / "to restart").write_text(" ".join(cluster.run.marker.unseen))
-    run_phases(42, etcd.name)
+    run_phases(42, host.name)
+
+
+@step(49.5, "Learn the settings", on=Role.STALE_MEMBERS, when=ACTS)
+def test_learn_settings():
+    raise SystemExit("this step has no hosts, and only marks where the joins begin")
 
 
 @step(51, "Join", on=Role.JOINERS, when=ACTS)
-def test_join(etcd):
-    run_phases(51, etcd.name)
+def test_join(host):
+    run_phases(51, host.name)
 
 
 @step(79, "Remove the marker", on=Role.AFFECTED, when=ACTS)
-def test_remove_marker(etcd):
-    run_phases(79, etcd.name)
+def test_remove_marker(host):
+    run_phases(79, host.name)
 
 
 def check(number, host):
@@ -83,7 +88,6 @@ from requorum.hosts import operations
 from requorum.hosts.procedures import registry
 from requorum.hosts.recovery import locks
 from requorum.hosts.recovery.fixtures.cluster import EtcdMember
-from requorum.hosts.recovery.host import Host
 from requorum.hosts.recovery.roles import Role, Roles
 from requorum.hosts.survey.authentication import LoginCheck
 from requorum.remote import Remote, Result
@@ -112,11 +116,6 @@ Roles._with_client = lambda roles, role: set(builders.names(0, 1)) if role is Ro
 operations.etcd.stop = lambda facts: []
 EtcdMember.is_fenced = lambda etcd: (HERE / f"made/30 {etcd.name}").exists()
 EtcdMember.is_stopped = lambda etcd: "keeps running" not in os.environ["FAULTS"]
-
-
-@pytest.fixture
-def host(request, target):
-    return Host(current_run(request.config), target)
 """
 
 

@@ -14,10 +14,10 @@ from tests.plugin.small_project import Project
 LONG_WORK = """
 
 @step(35, "Work for long", on="others", when=LOST, parallel=True)
-def test_long(etcd):
+def test_long(host):
     from requorum.common import progress
 
-    with action("work"), progress.task("Copy the data", etcd.name, 8_000_000_000) as task:
+    with action("work"), progress.task("Copy the data", host.name, 8_000_000_000) as task:
         end = time.monotonic() + 30
         while not (HERE / "go").exists() and time.monotonic() < end:
             task.advance(1_000_000)

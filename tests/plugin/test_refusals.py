@@ -19,7 +19,6 @@ from requorum.common import invocation, request
 from requorum.hosts.recovery import locks
 from requorum.hosts.survey.comparisons import histories
 from requorum.hosts.recovery.fixtures.cluster import EtcdMember
-from requorum.hosts.recovery.host import Host
 from requorum.hosts.clients.patroni import fixture as patroni
 from requorum.remote import Remote, Result
 from requorum.run.performance.findings import Performance
@@ -56,11 +55,6 @@ patroni._read_clusters = lambda remote, facts: ()
 Remote.run = lambda remote, script, **options: Result(script, 0, "", "", 0)
 EtcdMember.unreachable_peer_urls = probe
 locks.lock_all_hosts = lambda run: None
-
-
-@pytest.fixture
-def host(request, target):
-    return Host(current_run(request.config), target)
 """
 
 

@@ -18,7 +18,11 @@ from tests.plugin.small_project import CONFTEST, Project
 EXPECTED = Path(__file__).parent / "screens/expected"
 INVENTORY = """
 cluster: prod
-etcd: {hosts: {etcd-0: {address: 127.0.0.1}, etcd-1: {address: 127.0.0.2}, etcd-2: {address: 127.0.0.3}}}
+etcd:
+  hosts:
+    etcd-0: {address: 127.0.0.1}
+    etcd-1: {address: 127.0.0.2}
+    etcd-2: {address: 127.0.0.3}
 """
 OUTAGE = """
 from requorum.common import invocation, request
@@ -37,7 +41,11 @@ def survey_lost_quorum(run, **_):
 
 inspection.examine = survey_lost_quorum
 Cluster.diagnose_again = lambda cluster, afresh=(): replace(
-    cluster.diagnosis, verdict=Verdict.HEALTHY, members=("etcd-0", *{joiners!r}), joiners=()
+    cluster.diagnosis,
+    verdict=Verdict.HEALTHY,
+    members=("etcd-0", *{joiners!r}),
+    joiners=(),
+    missing=() if {joiners!r} else ("etcd-1", "etcd-2"),
 )
 """
 SEAL = "52d2e6b28d1a0f853e3d72a661ebd9ccdc8ed63ed35ebdeef716985ae606477b"
@@ -61,6 +69,7 @@ def test_result(project: Project, name: str, flags: tuple[str, ...], joiners: tu
     assert "\nRECOVERED" in output, output
     result = output[output.index("\nRECOVERED") + 1 :]
     result = result.replace(f"-i inventory.yaml --reports {project.reports}", "-i prod.yaml")
+    result = result.replace("inventory.yaml", "prod.yaml")
     result = result.replace(str(project.reports), "/home/ops/outage/reports")
     for pattern, constant in VOLATILE.items():
         result = re.sub(pattern, constant, result)

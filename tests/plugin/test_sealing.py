@@ -15,7 +15,7 @@ from tests.plugin.small_project import Project
 from tests.unit.audit.sealed_runs import allow, make_key
 
 FAILING = """
-import requorum.plugin.{module} as module
+import requorum.{module} as module
 def fail(*arguments, **options):
     raise {error}
 module.{name} = fail
@@ -56,6 +56,23 @@ def test_a_run_is_sealed(project: Project, arguments: tuple[str, ...], faults: d
     assert "Signing is turned off." in (directory_of(project) / "report.html").read_text()
 
 
+def test_a_failed_run_is_under_the_seal_of_the_next(project: Project) -> None:
+    project.run(at_30_a="failed").assert_output(1)
+    project.run().assert_output(0)
+    failed, last = sorted(project.reports.glob("small/2*"))
+    found = verify(last)
+    assert found.status is Status.INTACT
+    assert f"earlier-runs/{failed.name}/journal.jsonl" in found.seal.files
+    assert json.loads((last / "summary.json").read_text())["earlier_attempts"] == [failed.name]
+
+
+def test_a_run_is_sealed_even_if_its_earlier_runs_cannot_be_copied(project: Project) -> None:
+    break_function(project, "audit.report.enclosure", "enclose_earlier_runs", "OSError('No space left')")
+    result = project.run()
+    result.assert_output(0, "were not copied into this run's directory: No space left.")
+    assert_sealed(project, result)
+
+
 def test_a_refused_run_is_sealed(project: Project) -> None:
     result = project.start().finish()
     result.assert_output(6)
@@ -64,7 +81,7 @@ def test_a_refused_run_is_sealed(project: Project) -> None:
 
 @pytest.mark.parametrize(("error", "code"), [("KeyboardInterrupt", 2), ("ZeroDivisionError", 3)])
 def test_a_run_that_ends_in_the_survey_is_sealed(project: Project, error: str, code: int) -> None:
-    break_function(project, "controller", "describe_survey", error)
+    break_function(project, "plugin.controller", "describe_survey", error)
     result = project.run()
     assert result.exit == project.records(Ended)[-1].exit == code
     assert_sealed(project, result)
@@ -122,7 +139,7 @@ def test_a_thread_that_outlives_its_step_cannot_break_the_seal(project: Project)
 
 
 def test_a_full_disk_leaves_the_exit_code(project: Project) -> None:
-    break_function(project, "evidence", "write_seal", "OSError(28, 'No space left on device')")
+    break_function(project, "plugin.evidence", "write_seal", "OSError(28, 'No space left on device')")
     project.run().assert_output(0, "This run is NOT sealed", "No space left on device")
     assert verify(directory_of(project)).status is Status.UNSEALED
     assert json.loads((directory_of(project) / "summary.json").read_text())["exit"] == 0

@@ -50,7 +50,7 @@ while len(list(here.glob("*.began"))) < 2:
 
 def test_clusters_that_pass_print_their_steps_only_with_v(tmp_path: Path, reports: Path) -> None:
     given = [f"--inventory={inventory(tmp_path, name)}" for name in ("prod", "test")]
-    brief, full = (run(CHECKS, *given, f"--reports={reports}", "-k", "backup", *more) for more in ((), ("-v",)))
+    brief, full = (run(CHECKS, *given, f"--reports={reports}", "-k", "newest_backup", *more) for more in ((), ("-v",)))
     brief.assert_output(0, "prod: passed", "test: passed")
     assert "newest backup" not in brief.flat
     assert full.flat.count("Check the age of the newest backup") == 2

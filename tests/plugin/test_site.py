@@ -180,8 +180,8 @@ def test_a(host): pass
 @step(25.5)
 def test_numbered(host): pass
 
-@step(26, "As in the first release", on="joiners", when=LOST, parallel=True)
-def test_positional(etcd): pass
+@step(26, "With every argument", on="joiners", when=LOST, parallel=True)
+def test_positional(host): pass
 
 @step(after="others")
 def test_after(): pass
@@ -211,7 +211,6 @@ MISTAKES = {
         "@step(before='survivr')\ndef test_x(): pass",
         "No shipped step is named 'survivr'. Did you mean survivor",
     ),
-    "taken": ("@step(30)\ndef test_x(): pass", "Step 30 is test_survivor."),
     "nowhere": ("@step('Title')\ndef test_x(): pass", "@step needs a place"),
     "twice": ("@step(21, after='look')\ndef test_x(): pass", "only one of a number, before= and after="),
     "negative": ("@step(-1)\ndef test_x(): pass", "must be positive"),
@@ -387,3 +386,31 @@ def test_x(host):
     next(directory.glob("attachments/*.png")).write_bytes(b"altered")
     write_all(directory)
     assert list(sites.attachments(sites.allure("test_x[b]"))) == ["graph.png (unavailable)"]
+
+
+@both
+def test_a_failure_with_classes_of_the_site_is_reported(sites: Sites, args: tuple[str, ...]) -> None:
+    steps = """
+import threading
+
+class ShopError(Exception):
+    def __init__(self, shop, status):
+        super().__init__(f"{shop} answers {status}")
+        self.lock = threading.Lock()
+
+class ShopProblem(Problem):
+    pass
+
+@step(21, "Raise", blocks=False)
+def test_raise():
+    raise ShopError("north", 503)
+
+@step(21, "Report a subclass", blocks=False)
+def test_subclass():
+    require([ShopProblem("shop-down", "a", "west answers 503")])
+"""
+    sites.write("site/runbook/test_shop.py", steps)
+    result = sites.project.run(*args)
+    assert result.exit == 1, result.output
+    assert "ShopError was raised" in result.flat
+    assert "[shop-down] a: west answers 503" in result.flat

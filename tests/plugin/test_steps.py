@@ -375,6 +375,18 @@ def test_a_full_disk_stops_before_the_change(project: Project) -> None:
     result.assert_output(1, "next:     First free disk space on the control node")
 
 
+FULL_DIRECTORY = """
+import errno, os
+
+def open_unless_full(path, flags, *arguments, real_open=os.open, **options):
+    if flags & os.O_CREAT and os.path.dirname(path) == {directory!r}:
+        raise OSError(errno.ENOSPC, "No space left on device")
+    return real_open(path, flags, *arguments, **options)
+
+os.open = open_unless_full
+"""
+
+
 @pytest.mark.parametrize("left", ["report.html", ""], ids=["only the HTML exists", "nothing exists"])
 def test_the_missing_report_of_a_killed_run_is_written_or_mentioned(project: Project, left: str) -> None:
     """If it cannot be written (full disk, another owner), the recovery still goes ahead."""
@@ -383,13 +395,14 @@ def test_the_missing_report_of_a_killed_run_is_written_or_mentioned(project: Pro
     shutil.rmtree(report.parent / "allure-results")
     for name in {"report.html", "summary.json", "seal.json"} - {left}:
         (report.parent / name).unlink()
-    obstacle = report.parent / "summary.json.new"
-    obstacle.mkdir()
+    conftest = project.folder / "conftest.py"
+    original = conftest.read_text()
+    conftest.write_text(original + FULL_DIRECTORY.format(directory=str(report.parent)))
     result = project.run()
     result.assert_output(
         0, f"The report of run {report.parent.name} was not written: ", f"python -m requorum report {report.parent}"
     )
-    obstacle.rmdir()
+    conftest.write_text(original)
     project.run().assert_output(0)
     assert {"report.html", "summary.json", "allure-results"} <= {one.name for one in report.parent.iterdir()}
     assert not (report.parent / "seal.json").exists()

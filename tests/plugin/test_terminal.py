@@ -6,11 +6,14 @@ import os
 import re
 import select
 import signal
+import subprocess
+import sys
 import time
 from pathlib import Path
 
 import pytest
 
+from lab import wait
 from requorum.audit.journal.file import Journal
 from requorum.audit.journal.records import Ended, PhaseEnded, Planned, StepBegan, StepEnded
 from tests.plugin.command_line import Result
@@ -103,8 +106,8 @@ def test_a_failure_shows_everything_that_was_found(project: Project, args: tuple
     """pytest would truncate the comparison, and the operator has nothing else to go by."""
     steps = project.folder / "runbook" / "test_1_all.py"
     found = [f"etcd-{number}.a-long-name.example.com: its data differs" for number in range(20)]
-    expected = f'    with precondition("all the same"):\n        assert {found!r} == []\n    run_phases(20, etcd.name)'
-    steps.write_text(STEPS.replace("    run_phases(20, etcd.name)", expected))
+    expected = f'    with precondition("all the same"):\n        assert {found!r} == []\n    run_phases(20, host.name)'
+    steps.write_text(STEPS.replace("    run_phases(20, host.name)", expected))
     result = project.run(*args)
     result.assert_output(6, "found:    the following:", *found)
     assert "..." not in result.output
@@ -116,9 +119,9 @@ def test_control_characters_from_a_host_are_made_visible(project: Project, args:
     steps = project.folder / "runbook" / "test_1_all.py"
     expected = (
         '    note("bucket \\0\\x1b[2J\\x07")\n    with precondition("a bucket"):\n'
-        '        assert not "found \\0\\x1b[2J", "found \\0\\x1b[2J"\n    run_phases(20, etcd.name)'
+        '        assert not "found \\0\\x1b[2J", "found \\0\\x1b[2J"\n    run_phases(20, host.name)'
     )
-    text = STEPS.replace("    run_phases(20, etcd.name)", expected).replace("LOST, action,", "LOST, action, note,")
+    text = STEPS.replace("    run_phases(20, host.name)", expected).replace("LOST, action,", "LOST, action, note,")
     steps.write_text(text)
     result = project.run(*args)
     result.assert_output(6, "bucket ⟨U+0000⟩⟨U+001B⟩[2J⟨U+0007⟩", "found:    found ⟨U+0000⟩⟨U+001B⟩[2J")
@@ -227,8 +230,8 @@ def test_a_plan_ends_with_a_summary_and_shows_file_contents_only_with_v(project:
 
 
 def test_a_manual_task_appears_only_in_the_last_block(project: Project) -> None:
-    task = '    note("Restart the node service.", topic="manual-task")\n    run_phases(30, etcd.name)'
-    text = STEPS.replace("    run_phases(30, etcd.name)", task).replace("LOST, action,", "LOST, action, note,")
+    task = '    note("Restart the node service.", topic="manual-task")\n    run_phases(30, host.name)'
+    text = STEPS.replace("    run_phases(30, host.name)", task).replace("LOST, action,", "LOST, action, note,")
     (project.folder / "runbook" / "test_1_all.py").write_text(text)
     result = project.run()
     assert "to do     Restart the node service." in last_block(result)
@@ -320,7 +323,7 @@ def test_a_second_ctrl_c_does_not_lose_the_report(project: Project) -> None:
 
 
 @both
-def test_a_hang_up_loses_neither_the_report_nor_the_exit_code(project: Project, args: tuple[str, ...]) -> None:
+def test_a_confirmed_run_goes_on_after_a_hang_up(project: Project, args: tuple[str, ...]) -> None:
     """After the operator's SSH session drops, every write to its terminal fails."""
     pid, terminal = project.on_a_terminal("--confirm=small", *args, at_30_a="wait")
     shown, deadline = b"", time.monotonic() + 30
@@ -329,9 +332,24 @@ def test_a_hang_up_loses_neither_the_report_nor_the_exit_code(project: Project, 
             shown += os.read(terminal, 65536)
     assert "30 a" in project.applied, shown.decode(errors="replace")
     os.close(terminal)
-    assert os.waitstatus_to_exitcode(os.waitpid(pid, 0)[1]) == 2
-    assert [(record.result, record.exit) for record in project.records(Ended)] == [("interrupted", 2)]
+    os.killpg(pid, signal.SIGHUP)  # as the operator's shell does
+    (project.folder / "go").touch()
+    assert os.waitstatus_to_exitcode(os.waitpid(pid, 0)[1]) == 0
+    assert {record.outcome for record in project.records(StepEnded)} == {"passed"}
+    assert [record.exit for record in project.records(Ended)] == [0]
     assert len(list(project.reports.glob("small/*/report.html"))) == 1
+
+
+def test_a_confirmed_run_goes_on_without_the_reader_of_its_output(project: Project) -> None:
+    """A hang-up also ends the `tee` behind the run."""
+    command = [sys.executable, "-m", "pytest", *project._arguments("--confirm=small")]
+    variables = os.environ | project._variables("lost", {"at_30_a": "wait"})
+    with subprocess.Popen(command, cwd=project.folder, env=variables, stdout=subprocess.PIPE) as process:
+        wait.until(lambda: "30 a" in project.applied, "the action has begun", 60)
+        process.stdout.close()
+        (project.folder / "go").touch()
+    assert process.returncode == 0
+    assert {record.outcome for record in project.records(StepEnded)} == {"passed"}
 
 
 def test_the_record_from_the_worker_of_a_step_takes_precedence(project: Project) -> None:

@@ -6,7 +6,7 @@ import subprocess
 
 import pytest
 
-from requorum.hosts.launchers.runtimes.data_only.changes import (
+from requorum.hosts.runtimes.data_only.changes import (
     PlaceFence,
     RemoveFence,
     StartLauncher,

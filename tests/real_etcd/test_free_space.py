@@ -11,6 +11,7 @@ from requorum.etcd.storage.usage import estimate_usage
 from requorum.hosts.facts.state.key_pages import encode_bounds
 from requorum.hosts.procedures.quota.changes import Compact, Defragment
 from requorum.hosts.procedures.quota.facts import SIZES_COMMAND, parse_sizes
+from requorum.run.performance.turns import Turn
 from tests.real_etcd.members import FakeRemote
 from tests.real_etcd.tail_cluster import Cluster, Etcd, Member, until
 from tests.real_etcd.writes import put
@@ -42,7 +43,7 @@ def test_the_database_shrinks_to_the_estimate(etcds: list[Etcd], tmp_path: Path,
             ]
             for _ in range(2):  # A resumed run repeats both.
                 Compact("first", 60).do(FakeRemote(first))
-                Defragment("second", 60).do(FakeRemote(second))
+                Defragment("second", 60, Turn("second")).do(FakeRemote(second))
                 size = int(second.client(30).call("maintenance/status")["dbSize"])
                 assert size == pytest.approx(usage.size, rel=0.08), etcd.version
 

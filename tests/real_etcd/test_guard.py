@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from requorum.hosts.changes.guard import LAUNCH, EndGuard, StartGuard, TryStart
-from requorum.hosts.launchers.runtimes.data_only.changes import StartLauncher, TryFence
+from requorum.hosts.runtimes.data_only.changes import StartLauncher, TryFence
 from tests.unit.local_shell import LocalShell
 
 pytestmark = pytest.mark.always

@@ -260,13 +260,38 @@ def test_a_changed_value_is_found_at_the_start_of_a_wal(etcds: list[Etcd], tmp_p
     """Few older entries show that the WAL covers the write, and it might have failed."""
     with Cluster.of(etcds[-1], tmp_path, 1) as cluster:
         [one] = cluster.members
-        for name in (b"a", b"b", b"c", b"d"):
-            is_absent = {"key": b64(name), "target": "MOD", "mod_revision": 0}
-            put = {"request_put": {"key": b64(name), "value": b64(name * 100)}}
-            one.client(30).call("kv/txn", compare=[is_absent], success=[put])
+        create_keys(one, b"a", b"b", b"c", b"d")
         stop(one)
         image = (one.data / "member/snap/db").read_bytes()
         [stretch] = read_remains("", [(path.name, path.read_bytes()) for path in one.data.rglob("*.wal")]).stretches
     stretch = stretch.between(next(entry.index for entry in stretch if b"c" * 100 in entry.data) - older, stretch.last)
     assert is_produced_by(image, stretch) is True
     assert is_produced_by(image.replace(b"c" * 100, value), stretch) is False
+
+
+def create_keys(member: Member, *names: bytes) -> None:
+    """Write as Kubernetes does, with transactions that might have failed."""
+    for name in names:
+        is_absent = {"key": b64(name), "target": "MOD", "mod_revision": 0}
+        put = {"request_put": {"key": b64(name), "value": b64(name * 100)}}
+        member.client(30).call("kv/txn", compare=[is_absent], success=[put])
+
+
+def test_a_forced_start_excuses_only_the_writes_before_it(etcds: list[Etcd], tmp_path: Path) -> None:
+    with Cluster.of(etcds[-1], tmp_path, 2) as cluster:
+        survivor, lost = cluster.members
+        create_keys(survivor, b"a", b"b")
+        stop(survivor)
+        lost.kill()
+        survivor.start([survivor], "--force-new-cluster")
+        until("the forced member", survivor.serves)
+        create_keys(survivor, b"u", b"v", b"w")
+        stop(survivor)
+        image = (survivor.data / "member/snap/db").read_bytes()
+        segments = [(path.name, path.read_bytes()) for path in survivor.data.rglob("*.wal")]
+        [stretch] = read_remains("", segments).stretches
+    assert is_produced_by(image, stretch) is True
+    # No entry explains the last write before the forced start, as if that had discarded its entry.
+    assert is_produced_by(image.replace(b"b" * 100, b"X" * 100), stretch) is True
+    assert is_produced_by(image.replace(b"v" * 100, b"X" * 100), stretch) is False
+    assert is_produced_by(image.replace(b"w" * 100, b"X" * 100), stretch) is False

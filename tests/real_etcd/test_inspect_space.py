@@ -31,7 +31,7 @@ def run_requorum(capfd: pytest.CaptureFixture[str], *words: str) -> dict[str, An
 
 
 def run_shell(member: Member, command: str) -> None:
-    env = {"PATH": member.etcd.path, "ETCDCTL_API": "3", "RESTORED": f"http://127.0.0.1:{member.client_port}"}
+    env = {"PATH": member.etcd.path, "ETCDCTL_API": "3"}
     done = subprocess.run(["bash", "-c", command], env=env, cwd=member.folder, capture_output=True, check=False)
     assert done.returncode == 0 or b"has been compacted" in done.stderr, done.stderr
 
@@ -106,20 +106,19 @@ def test_the_advice_ends_the_outage(
         stop(member)
 
         advice = run_requorum(capfd, "inspect", given)
-        salvage, *maintenance = advice["next"]
-        assert bool(maintenance) == (key != "/live/{}")
+        [salvage] = advice["next"]
+        drops_history = "add `--bump`" in " ".join(advice["text"].split())
+        assert drops_history == (key != "/live/{}")
+        if drops_history:
+            salvage += " --bump"
         restore = run_requorum(capfd, *shlex.split(salvage)[1:])["next"][0].splitlines()[-1]
         identity = f"--name m0 --initial-cluster m0={member.peer} --initial-advertise-peer-urls {member.peer}"
         run_shell(member, f"{restore.replace('etcdutl', 'etcdctl')} {identity}")  # Debian has no etcdutl.
-        if not maintenance:
+        if not drops_history:
             [quota] = re.findall(r"--quota-backend-bytes=\d+", advice["text"])
         member.directory = "restored.etcd"
         member.start([member], quota)
         until("the start", member.serves)
-        with suppress(ValueError):  # A client may raise the alarm again before space is freed.
-            put(member, {"/early": "v" * 200_000})
-        for command in maintenance:
-            run_shell(member, command)
         put(member, {"/new": "v" * 200_000})
         assert "alarms" not in member.client().call("maintenance/alarm")
         assert member.client().call("kv/range", key=b64(key.format(0).encode()))["count"] == "1"

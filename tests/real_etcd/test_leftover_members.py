@@ -17,6 +17,9 @@ from requorum.hosts.operations.backup import BackupPaths
 from requorum.hosts.operations.etcd import commit_wal
 from requorum.hosts.procedures.bump.changes import Force
 from requorum.hosts.procedures.restore.changes import StageRestore
+from requorum.offline.backups.snapshot_file import read_file
+from requorum.offline.salvage.compaction import write_compacted
+from requorum.statefulset.data.snapshot import describe_restored
 from tests.real_etcd.bumped_copies import stop_and_stage
 from tests.real_etcd.tail_cluster import Cluster, Etcd, Member, b64, until
 from tests.real_etcd.tail_host import LocalHost, facts_of, read
@@ -117,6 +120,56 @@ def test_a_restore_keeps_no_member_of_any_earlier_cluster(remains: list[Remains]
         assert_lists_only(start_and_read(member), member)
         # From 3.3 on, this runs bbolt's check of all pages.
         assert etcdctl(member, "snapshot", "status", member.data / "member/snap/db").returncode == 0
+
+
+def test_any_tool_restores_with_a_bump_that_edits_the_database(remains: list[Remains], tmp_path: Path) -> None:
+    """The first snapshot was never compacted. The second comes from the first bump, and has the keys to overwrite."""
+    for old in remains:
+        etcd = old.survivor.etcd
+        snapshot = old.snapshot
+        for number in (1, 2):
+            name = f"{etcd.version}-{number}"
+            member = Member(etcd, tmp_path, "new", directory=f"{name}.staged")
+            settings = ("new", (member.peer,), f"new={member.peer}", "token", etcd.version)
+            change = StageRestore(
+                "etcd-0", str(snapshot), f"{tmp_path}/{name}", *settings, bump=10**12, edits_database=True
+            )
+            assert change.do(LocalShell(etcd.folder))
+            assert not change.do(LocalShell(etcd.folder)), "a resumed run must not bump again"
+            assert etcdctl(member, "snapshot", "status", member.data / "member/snap/db").returncode == 0
+            snapshot = tmp_path / f"{name}.db"
+            try:
+                member.start([member])
+                until("the member", member.serves)
+                answer = member.client().call("kv/range", key=b64(b"key"))
+                assert int(answer["header"]["revision"]) == number * 10**12 + 2
+                assert answer["kvs"][0]["value"] == b64(b"value")
+                assert "has been compacted" in etcdctl(member, "get", "key", "--rev=2").stderr
+                assert etcdctl(member, "snapshot", "save", snapshot).returncode == 0
+            finally:
+                member.kill()
+
+
+def test_a_bump_in_the_file_gives_the_hash_that_a_statefulset_expects(remains: list[Remains], tmp_path: Path) -> None:
+    for old in remains:
+        etcd = old.survivor.etcd
+        if not capabilities(etcd.version).has_etcdutl:
+            continue
+        path = tmp_path / f"{etcd.version}.db"
+        bumped = write_compacted(read_file(old.snapshot, "old"), path, 10**12, leaves_record=True)
+        expected = describe_restored(bumped, 0, 0)
+        member = Member(etcd, tmp_path, "new", directory=etcd.version)
+        restore_by_hand(path, member)
+        try:
+            member.start([member])
+            until("the member", member.serves)
+            member.client().call("kv/put", key=b64(b"later"))
+            hashed = json.loads(etcdctl(member, "endpoint", "hashkv", f"--rev={10**12 + 2}", "-w", "json").stdout)
+            assert (expected.revision, expected.key_count) == (10**12 + 2, 1)
+            assert hashed[0]["HashKV"]["hash"] in expected.hashes
+            assert "has been compacted" in etcdctl(member, "get", "key", "--rev=2").stderr
+        finally:
+            member.kill()
 
 
 @pytest.mark.parametrize("source", ["snapshot", "data directory"])

@@ -14,11 +14,12 @@ from requorum.common.shell import call, shell_script
 from requorum.common.times import parse_time
 from requorum.offline.logs import contact
 from requorum.remote.probes.pod_log import LOG_MATCHES
-from requorum.run.loss_period import Survivor, Voter, find_missing_writes
+from requorum.run.loss_period import find_missing_writes
+from requorum.run.old_copies import Voter
 from tests.real_etcd.tail_cluster import BUSY, Cluster, Etcd, Member, b64, until
 
-FREEZE_SECONDS = 9
-"""Longer than the rule's margin for a clean break."""
+FREEZE_SECONDS = 4
+"""Long enough for the others to elect a leader."""
 
 
 def read_events(member: Member) -> tuple[contact.Event, ...]:
@@ -59,9 +60,10 @@ def test_period_begins_in_time(etcds: list[Etcd], tmp_path: Path, leads: bool, i
             for peer in peers:
                 peer.kill()
             survivor.process.send_signal(signal.SIGCONT)
-            until("the loss of the leader", lambda own=survivor: bool(contact.find_leader_loss(read_events(own))))
+            until("a campaign", lambda own=survivor: read_events(own)[-1].kind is contact.Kind.CAMPAIGNED)
 
-            own = Voter(survivor.name, int(header["member_id"]), read_events(survivor))
-            missing = find_missing_writes(Survivor(own, int(header["raft_term"])), [], time.time())
+            events = read_events(survivor)
+            own = Voter(survivor.name, int(header["member_id"]), events, last=(events[-1].term, events[-1].index))
+            missing = find_missing_writes(own, [], time.time())
             assert missing.period is not None, (etcd.version, missing)
-            assert parse_time(missing.period.since).timestamp() <= out_of_contact + 1, (etcd.version, missing)
+            assert parse_time(missing.period.since).timestamp() <= out_of_contact, (etcd.version, missing)

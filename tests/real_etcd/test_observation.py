@@ -12,7 +12,7 @@ import pytest
 from requorum.etcd.versions import capabilities
 from requorum.hosts.launchers.facts.discovery_errors import DiscoveryError
 from tests.real_etcd.tail_cluster import until
-from tests.unit.hosts.launchers.discovery.observing import as_flags, look
+from tests.unit.hosts.survey.discovery.observing import as_flags, look
 
 
 @pytest.fixture

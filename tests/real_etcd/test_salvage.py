@@ -14,6 +14,7 @@ import tempfile
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
+from datetime import datetime, timezone
 from functools import partial
 from pathlib import Path
 from types import SimpleNamespace
@@ -21,6 +22,7 @@ from typing import Any
 
 import pytest
 
+from requorum.etcd.bump import revision_by_clock
 from requorum.etcd.storage.requests import read_request
 from requorum.etcd.storage.wal.remains import read_remains
 from requorum.etcd.storage.writer import read_releases, read_snapshot_version
@@ -194,8 +196,11 @@ def test_the_data_of_k3s_gets_its_own_restore(home: Home, tmp_path: Path) -> Non
     assert "snapshot restore" not in advice
 
 
-def test_inspect_advises_a_bump_for_kubernetes(home: Home) -> None:
-    assert home.run("inspect old.db")["next"][0].endswith(" --bump-revision 1000000000 --mark-compacted")
+def test_inspect_advises_a_bump_that_follows_the_time(home: Home) -> None:
+    earliest = revision_by_clock(datetime.now(timezone.utc))
+    *_, flag, amount, mark = home.run("inspect old.db")["next"][0].split()
+    assert (flag, mark) == ("--bump-revision", "--mark-compacted")
+    assert earliest <= int(amount) <= revision_by_clock(datetime.now(timezone.utc))
 
 
 def test_only_a_replay_needs_etcd(home: Home) -> None:
@@ -273,6 +278,15 @@ def test_snapshots_of_two_histories_with_the_same_members(home: Home, tmp_path: 
     found = home.run("salvage long.db high.db -o two.db --prefer high.db")
     assert (found["base"], len(found["losses"])) == ("high.db", 1)
     assert home.run("salvage old.db data -o one.db")["losses"] == []
+
+
+@pytest.mark.parametrize("source", ["data", "damaged"], ids=["in the database", "only in the WAL"])
+def test_a_result_from_before_auth_enable_needs_a_decision(home: Home, source: str) -> None:
+    line = f"salvage {source} -o open-{source}.db --etcd ./etcd --to-revision 40 --accept-loss"
+    refused = home.run(line)
+    assert refused["codes"] == ["restore-disables-auth"]
+    assert refused["next"][0].endswith("--to-revision 40 --accept-loss --accept-no-auth")
+    assert "authentication turned OFF" in home.run(f"{line} --accept-no-auth")["losses"][-1]
 
 
 def test_a_rescue_is_predicted_decided_and_written(home: Home) -> None:

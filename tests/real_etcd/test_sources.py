@@ -192,11 +192,12 @@ def test_a_database_on_which_etcd_crashes_is_the_last_choice(recorded: list[Reco
 
 def test_after_a_restore_the_old_data_is_reached_only_by_number(recorded: list[Recorded], tmp_path: Path) -> None:
     for one, hosts in copies(recorded, tmp_path):
-        (hosts.root / "m0").rename(hosts.root / "backup/old")
+        (hosts.root / "m0").rename(hosts.root / "old")
         with restored(one.etcd, one.snapshot, hosts.root / "restored") as member:
             after = save(member, hosts.root / "after.db")
             revision = put(member, {b"new": b"x"})
             stop_and_copy(member, hosts.root / "m0")
+        (hosts.root / "old").rename(hosts.root / "m0/old")
         assert hosts.choose().revision == revision
         replay = hosts.choose(one.states[1][0])
         assert (replay.revision, replay.key_count, replay.may_lose) == (*one.states[1], True)
@@ -230,7 +231,7 @@ def test_old_data_is_offered_only_if_it_is_ours_and_can_be_selected(etcds: list[
     assert "backup/old" not in history()
     assert hosts.choose(last, nightly).revision == last
     hosts.settings = {"ETCD_INITIAL_ADVERTISE_PEER_URLS": old.peer}
-    assert hosts.choose(last).revision == last
+    assert hosts.refusal(last).code == "revision-unreachable"  # Any cluster can have a URL on loopback.
     hosts.settings = {}
     (tmp_path / "backup/old").rename(tmp_path / "m0/old")
 

@@ -22,9 +22,9 @@ from pathlib import Path
 
 import pytest
 
-from lab import Lab, LabError, Spec, binaries, requirements, state
-from tests.rehearsal import following, member_logs, systems_results, witnesses
-from tests.rehearsal.runbook_runs import reports_of
+from lab import Lab, LabError, Spec, binaries, inventory, requirements, state
+from tests.rehearsal.helpers import following, member_logs, systems_results, witnesses
+from tests.rehearsal.helpers.runbook_runs import reports_of
 
 Labs = Callable[..., Lab]
 OWN_ETCD = os.environ.get("REQUORUM_ETCD", "")
@@ -37,14 +37,11 @@ CLUSTER = pytest.StashKey[member_logs.Cluster]()
 
 @pytest.hookimpl(tryfirst=True)
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    """Mark the rehearsals before `-m` is applied. A test in `test_hazards_*.py` is also a `hazard`."""
+    """Mark the rehearsals before `-m` is applied."""
     here = Path(__file__).parent
     for item in items:
-        if not item.path.is_relative_to(here):
-            continue
-        item.add_marker(pytest.mark.rehearsal)
-        if item.path.name.startswith("test_hazards_"):
-            item.add_marker(pytest.mark.hazard)
+        if item.path.is_relative_to(here):
+            item.add_marker(pytest.mark.rehearsal)
 
 
 @pytest.hookimpl(tryfirst=True)
@@ -151,6 +148,8 @@ def labs(request: pytest.FixtureRequest, _built: dict[Spec, Lab]) -> Labs:
 
 def _observe(lab: Lab, test: pytest.Item) -> Lab:
     test.stash[CLUSTER] = lab
+    marker = test.get_closest_marker("bump_revision")
+    inventory.set_bump_revision(lab.inventory_path, marker.args[0] if marker else None)
     if lab.record.spec.has_past_on_hosts:
         witnesses.summon(lab)
     return lab

@@ -23,8 +23,8 @@ from requorum.hosts.facts.machine.system import Machine
 from requorum.hosts.facts.marker import Marker
 from requorum.hosts.launchers.facts.process import Process
 from requorum.hosts.launchers.facts.service import FENCE, FORCE, Unit
-from requorum.hosts.launchers.runtimes.registry import runtime_for
-from requorum.hosts.launchers.runtimes.systemd import Systemd
+from requorum.hosts.runtimes.registry import runtime_for
+from requorum.hosts.runtimes.systemd import Systemd
 from requorum.inventory import Etcd, EtcdHost, Inventory, Ssh
 from requorum.run.unknown import UnreachableHost
 
@@ -120,7 +120,7 @@ def unit(
     drop_ins = ((FENCE,) if fenced else ()) + ((FORCE,) if forced else ())
     return Unit(
         load=load, active=active, sub=sub, file_state=file_state, main_pid=100 if active == "active" else 0,
-        result="success", fragment="/lib/systemd/system/etcd.service", drop_ins=drop_ins, exec_start="/usr/bin/etcd",
+        fragment="/lib/systemd/system/etcd.service", drop_ins=drop_ins, exec_start="/usr/bin/etcd",
         environment_files=(env_file.PATH,), user="etcd", advisor=Systemd(),
     )  # fmt: skip
 
@@ -190,6 +190,7 @@ def facts(
         certificates=Certificates(()),
         marker=marker,
         data=data,
+        database_damage="",  # These hosts have no files that an inspection could fetch.
     )
 
 

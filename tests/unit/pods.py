@@ -10,7 +10,7 @@ from requorum.hosts.launchers.containers import manifest
 from requorum.hosts.launchers.containers.pod import Pod
 from requorum.hosts.launchers.facts.runtime import MANIFEST, RuntimeFacts
 from requorum.hosts.launchers.facts.service import Unit
-from requorum.hosts.launchers.runtimes.container import Container
+from requorum.hosts.runtimes.container import Container
 from tests.unit.builders import unit, with_advisor
 
 HOST = Host(0, "etcd-0.example.com", "etcd-0", "10.0.0.10", "m0")

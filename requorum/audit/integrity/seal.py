@@ -16,7 +16,9 @@ from requorum.audit.integrity.sign import Signer
 from requorum.audit.journal.file import SEAL, START, Journal
 from requorum.audit.journal.records import BackupVerified, Run
 from requorum.common import progress
-from requorum.common.parsing.backup_names import SUMS
+from requorum.common.fetched import FETCHED, find_directories, list_copies
+from requorum.common.files import write_atomically
+from requorum.common.parsing.backup_names import NEWEST_COPY, SUMS
 
 JOURNAL, REPORT, SUMMARY, ALLURE = "journal.jsonl", "report.html", "summary.json", "allure-results"
 ALLURE_PAGE, SIGNATURE = "allure.html", f"{SEAL}.sig"
@@ -98,27 +100,32 @@ def describe(path: Path) -> str:
 def seal_of(directory: Path, signer: str) -> Seal:
     """Return the seal of a directory as it is now. Raises OSError, or JournalError if the journal is damaged.
 
-    Backups are not read: the journal has their hashes, or the hash of the checksum file that lists them.
+    It includes the fetched copies. Unless they are encrypted, they are not read: the journal has their hashes, or the hash
+    of the checksum file that lists them.
     """
+    copies = list_copies(find_directories(directory))
     cluster, run, head, records, known = "", "", START, 0, {}
     for entry in Journal(directory / JOURNAL).entries():
         head, records = entry.hash, entry.number
         if isinstance(entry.record, Run):
             cluster, run = entry.record.cluster, entry.record.run
-        elif isinstance(entry.record, BackupVerified):
+        elif isinstance(entry.record, BackupVerified) and entry.record.copy:
             known[entry.record.copy] = entry.record.sha256
-            known |= _read_listed_hashes(directory, entry.record)
-    names = (name for name in walk(directory) if name not in (SEAL, SIGNATURE))
-    return Seal(
-        cluster, run, head, records, signer, {name: known.get(name) or describe(directory / name) for name in names}
-    )
+            known |= _read_listed_hashes(copies.get(entry.record.copy), entry.record)
+    files = dict(known)
+    for name in walk(directory):
+        if name not in (SEAL, SIGNATURE, *known):
+            files[name] = describe(directory / name)
+    for name in copies.keys() - files.keys() - {f"{FETCHED}/{NEWEST_COPY}"}:
+        with suppress(OSError):  # Their disk may fail, which must not cost the seal.
+            files[name] = describe(copies[name])
+    return Seal(cluster, run, head, records, signer, files)
 
 
-def _read_listed_hashes(directory: Path, backup: BackupVerified) -> dict[str, str]:
+def _read_listed_hashes(path: Path | None, backup: BackupVerified) -> dict[str, str]:
     """Return the hashes of a backup's files by path, if its record is that of a checksum file which has not changed."""
     checksums = PurePosixPath(backup.copy)
-    path = directory / checksums
-    if checksums.name != SUMS or not path.is_file() or describe(path) != backup.sha256:
+    if checksums.name != SUMS or path is None or not path.is_file() or describe(path) != backup.sha256:
         return {}
     hashes = {}
     for line in path.read_text(encoding="utf-8").splitlines():
@@ -130,27 +137,13 @@ def _read_listed_hashes(directory: Path, backup: BackupVerified) -> dict[str, st
 def write_seal(directory: Path, seal: Seal, signer: Signer | None) -> str:
     """Write the signature and then the seal, and return the digest. Raises OSError or SigningError, leaving neither."""
     data = seal.as_bytes()
-    if signer:
-        write_atomically(directory / SIGNATURE, signer.sign(data))
     try:
+        if signer:
+            write_atomically(directory / SIGNATURE, signer.sign(data))
         write_atomically(directory / SEAL, data)
     except OSError:
-        (directory / SIGNATURE).unlink(missing_ok=True)
+        for name in (SEAL, SIGNATURE):
+            with suppress(OSError):
+                (directory / name).unlink()
         raise
     return digest_of(data)
-
-
-def write_atomically(path: Path, data: bytes) -> None:
-    """Write a file completely or not at all. Raises OSError."""
-    new = path.with_name(f"{path.name}.new")
-    try:
-        new.unlink(missing_ok=True)  # a link there must not be followed
-        with new.open("xb") as file:
-            file.write(data)
-            file.flush()
-            os.fsync(file.fileno())
-        os.replace(new, path)
-    except OSError:
-        with suppress(OSError):
-            new.unlink()
-        raise

@@ -18,6 +18,8 @@ from dataclasses import dataclass
 from datetime import datetime
 from pathlib import Path
 
+from requorum.common.parsing.text_file import NotTextError, decode_text
+
 NAMESPACE = "requorum"
 """Keeps the signature of a seal from being valid for any other purpose."""
 KEY_VARIABLE, OFF = "REQUORUM_SIGNING_KEY", "off"
@@ -164,14 +166,16 @@ def _lines_with_key(allowed_signers: Path, signature: bytes) -> Iterator[bytes]:
     """Yield the lines with a key that the signature contains: the signer's, or that of its certificate's authority."""
     content = base64.b64decode(signature.removeprefix(_BEGIN).removesuffix(_END))
     try:
-        with allowed_signers.open("rb") as file:
-            for line in file:
-                for word in line.split():
-                    with suppress(binascii.Error):
-                        if word.startswith(b"AAAA") and base64.b64decode(word) in content:
-                            yield line
+        lines = decode_text(allowed_signers.read_bytes()).encode().splitlines()
     except OSError as error:
         raise SigningError(f"{allowed_signers} cannot be read: {error.strerror or error}.") from error
+    except NotTextError as error:
+        raise SigningError(f"{allowed_signers} cannot be read: {error}.") from None
+    for line in lines:
+        for word in line.split():
+            with suppress(binascii.Error):
+                if word.startswith(b"AAAA") and base64.b64decode(word) in content:
+                    yield line
 
 
 def _is_canonical(signature: bytes) -> bool:

@@ -24,6 +24,7 @@ from requorum.audit.journal.records import (
     KeysDiscarded,
     Run,
 )
+from requorum.common.fetched import FETCHED, find_directories, list_copies
 from requorum.common.parsing.backup_names import ENCRYPTED, MANIFEST, SNAPSHOT
 from requorum.common.times import parse_time
 
@@ -91,6 +92,8 @@ class Verification:
     """What should have been checked and could not be, as sentences."""
     not_covered: list[str] = field(default_factory=list)
     """Reports that were rendered after sealing."""
+    absent_copies: list[str] = field(default_factory=list)
+    """The fetched copies that are not here. They are secret, so a run's directory is complete without them."""
     summary_records: int | None = None
     """Without a seal: the number of records at which the head in summary.json matches the journal."""
 
@@ -213,14 +216,25 @@ def _check_sealed(directory: Path, names: set[str], verification: Verification, 
 
 
 def _compare(directory: Path, names: set[str], expected: Mapping[str, str], verification: Verification) -> None:
-    """Compare files with their hashes. Only `names` are opened, so no recorded path can lead outside the directory."""
+    """Compare files with their hashes. Only listed files are opened, so no recorded path can lead anywhere else."""
+    paths = {name: directory / name for name in names}
+    # A stored run can have its copies in its own directory. They may be left out, but only as a whole.
+    has_own_copies = FETCHED in names
+    if not has_own_copies:
+        paths |= list_copies(find_directories(directory))
     for name, recorded in sorted(expected.items()):
-        if name not in names:
-            if recorded != DIRECTORY:  # its files are listed, and many ways of copying drop empty directories
+        if name not in paths:
+            if recorded == DIRECTORY:  # Its files are listed, and many ways of copying drop empty directories.
+                continue
+            if name + ENCRYPTED in expected:  # The encrypted file has replaced it.
+                continue
+            if name.startswith(f"{FETCHED}/") and not has_own_copies:
+                verification.absent_copies.append(name)
+            else:
                 verification.add("removed", name)
             continue
         try:
-            actual = seals.describe(directory / name)
+            actual = seals.describe(paths[name])
         except OSError as error:
             verification.unchecked.append(f"{name} cannot be read: {error.strerror or error}.")
             continue

@@ -9,6 +9,8 @@ from pathlib import Path
 from requorum.audit.integrity.seal import DIRECTORY, JOURNAL, SUMMARY
 from requorum.audit.integrity.verify import Finding, Status, Verification
 from requorum.audit.journal.file import SEAL
+from requorum.common.fetched import FETCHED
+from requorum.common.parsing.backup_names import ENCRYPTED
 from requorum.common.text import visible
 
 _HEADLINES = {
@@ -30,11 +32,10 @@ def describe_verification(directory: Path, verification: Verification) -> str:
 
 def rows_of(directory: Path, verification: Verification) -> list[tuple[str, str]]:
     """Return the labels and texts that follow the findings. The last one is the result."""
-    return [
-        *_facts(verification),
-        *_meaning(verification),
-        (verification.status.name, _HEADLINES[verification.status].format(directory=directory)),
-    ]
+    headline = _HEADLINES[verification.status].format(directory=directory)
+    if verification.absent_copies and verification.status is Status.INTACT:
+        headline = f"The run's own files are as {directory}/{SEAL} records them. Fetched files were not checked."
+    return [*_facts(verification), *_meaning(verification), (verification.status.name, headline)]
 
 
 def describe_rows(rows: Iterable[tuple[str, str]]) -> str:
@@ -58,21 +59,27 @@ def _facts(verification: Verification) -> Iterator[tuple[str, str]]:
         yield "run", f"{run.run} of {run.cluster} by {run.operator}: {outcome}"
     yield "journal", f"{journal.records} records form an unbroken chain, ending in {journal.hashes[-1]}"
     if seal:
-        files = [name for name, kind in seal.files.items() if kind != DIRECTORY]
-        backups = sum(name.startswith("backup/") for name in files)
-        yield "files", f"{len(files)} are sealed, {backups} of them in backup/"
+        files = {name.removesuffix(ENCRYPTED) for name, kind in seal.files.items() if kind != DIRECTORY}
+        fetched = sum(name.startswith(f"{FETCHED}/") for name in files)
+        yield "files", f"{len(files)} are sealed, {fetched} of them fetched from the cluster"
         yield "digest", verification.digest
         if verification.signer:
             yield "signer", f"{verification.principal or 'not identified'}, key {verification.signer}"
         elif not seal.signer:
             yield "signer", f"None: the seal is unsigned. {journal.ended.unsigned if journal.ended else ''}"
     elif not verification.digest:
-        yield "files", f"{len(journal.files)} backups and attachments were compared with their hashes in the journal"
+        compared = len(journal.files) - len(verification.absent_copies)
+        yield "files", f"{compared} backups and attachments were compared with their hashes in the journal"
         if verification.summary_records is not None:
             yield "head", f"{SUMMARY} records the same hash for record {verification.summary_records}"
         elif not verification.findings:
             yield "head", f"There is no {SUMMARY} to compare the end of {JOURNAL} with."
         yield "seal", f"There is no {SEAL}. {_why_unsealed(verification)}"
+    if absent := verification.absent_copies:
+        yield "note", (
+            f"Fetched files were not checked, because they are not here as the run left them ({len(absent)} in all). "
+            "They have data and keys, and the run's directory is complete without them."
+        )  # fmt: skip
     for name in verification.not_covered:
         yield "note", f"{name} is not covered by the seal and was not checked: it did not exist when the run ended."
 
@@ -95,8 +102,9 @@ def _meaning(verification: Verification) -> Iterator[tuple[str, str]]:
         )  # fmt: skip
     if verification.status is not Status.INTACT:
         return
+    checked = "checked" if verification.absent_copies else "sealed"
     if verification.is_anchored:
-        yield "proves", "No sealed file has changed since the given digest was recorded."
+        yield "proves", f"No {checked} file has changed since the given digest was recorded."
     if verification.principal:
         yield "proves", f"The key of {verification.principal} signed exactly these files."
         if verification.has_key_expired:

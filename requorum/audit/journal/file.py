@@ -17,6 +17,7 @@ from contextlib import suppress
 from dataclasses import asdict, dataclass, replace
 from datetime import datetime, timezone
 from pathlib import Path
+from typing import Any
 
 from requorum.audit.decoding import FieldError, decode
 from requorum.audit.journal import legacy
@@ -29,6 +30,7 @@ from requorum.audit.journal.records import (
     Record,
     StepEnded,
 )
+from requorum.common.environment_secrets import hide_environment
 from requorum.common.parsing.urls import without_credentials
 from requorum.common.times import journal_time
 
@@ -42,6 +44,11 @@ SEAL = "seal.json"
 """Once this file is next to a journal, nothing can be added."""
 LINE_LIMIT = 32 << 20
 """The most bytes that are read as one line. Output is capped, so real records are far shorter."""
+MAX_BYTES = 20_000_000
+"""A run does not read a larger file of another run. The journal of a whole recovery has about 2 MB."""
+SITE_PREFIX = "site:"
+"""The start of the id of every site step."""
+_COMMAND_FIELDS = frozenset({"command", "stdout", "stderr", "shown", "detail"})
 _INVALID = (ValueError, KeyError, TypeError, AttributeError, RecursionError)
 """What parsing a line can raise."""
 _TIME = re.compile(r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(\.\d+)?Z")
@@ -98,6 +105,15 @@ def _encodable(value: object) -> object:
     return [_encodable(item) for item in value] if isinstance(value, (list, tuple)) else value
 
 
+def _without_site_secrets(fields: dict[str, Any]) -> dict[str, Any]:
+    """Return a record's fields. A site step may have put a secret from the environment into a command or its output."""
+    if not str(fields.get("step")).startswith(SITE_PREFIX):
+        return fields
+    for name in fields.keys() & _COMMAND_FIELDS:
+        fields[name] = hide_environment(fields[name])
+    return fields
+
+
 class Journal:
     def __init__(self, path: Path) -> None:
         self.path = path
@@ -128,7 +144,7 @@ class Journal:
                     "at": utc_now(),
                     "pid": os.getpid(),
                     "kind": record.kind,
-                    **asdict(record),
+                    **_without_site_secrets(asdict(record)),
                 }
                 body = json.dumps(_encodable(fields), ensure_ascii=False, separators=(",", ":"))
                 line, digest = _chain_line(body.encode(), previous)
@@ -167,8 +183,8 @@ class Journal:
         os.ftruncate(fd, 0)
         return 0, START
 
-    def entries(self, after: int = 0, *, strict: bool = False) -> Iterator[Entry]:
-        """Yield the entries numbered above `after`, verifying the chain from the start.
+    def entries(self, *, strict: bool = False) -> Iterator[Entry]:
+        """Yield the entries, and verify their chain.
 
         A partial last line is ignored. Raises VerificationError at the first line that fails verification.
 
@@ -187,8 +203,7 @@ class Journal:
                     return
                 entry = self._verify_line(line, index, previous, strict)
                 previous = entry.hash
-                if entry.number > after:
-                    yield entry
+                yield entry
 
     def _verify_line(self, line: bytes, index: int, previous: str, strict: bool) -> Entry:
         body, is_chained, _ = line.rpartition(_CHAIN.encode())

@@ -38,6 +38,12 @@ NEVER_WRITTEN = (
 )
 
 NOT_ASKED = "`confirm: false` in the inventory"
+_WITHOUT_BUMP = (
+    "Clients that saw a higher revision miss events silently.",
+    "Requorum has restarted the control plane, but no other client",
+    "etcd's revision may have gone back",
+)
+"""Each task for lack of a bump has one of these."""
 _SINCE_SNAPSHOT = ("Every write since the snapshot was taken", "Every write after the snapshot's revision")
 _UNREAD_WRITES = "How many there were is unknown."
 _LOSSLESS = (
@@ -65,6 +71,8 @@ def derive_fields(record: Record, stored: Container[str]) -> dict[str, Any]:
     fields = _derive_first_release(record, stored)
     if isinstance(record, VerdictGiven | RunOutline) and record.loss and record.assessed_loss is None:
         fields["assessed_loss"] = _parse_loss(record.loss, is_restated=not record.forces)
+    if isinstance(record, Noted) and record.is_lasting and "cause" not in stored:
+        fields["cause"] = "reused-revisions" if any(text in record.text for text in _WITHOUT_BUMP) else ""
     return fields
 
 

@@ -15,6 +15,7 @@ Phase = Literal["precondition", "action", "postcondition"]
 StepOutcome = Literal["passed", "failed", "blocked", "interrupted", "deferred", "skipped"]
 ChangeResult = Literal["held", "done", "failed", "unknown", "planned"]
 NoteTopic = Literal["", "writable", "rolled-back", "rollback-failed", "assumption", "manual-task", "postponed"]
+TaskCause = Literal["", "lost-writes", "reused-revisions"]
 Mode = Literal["recovery", "abort", "preconditions", "plan", "checks"]
 MemberState = Literal[
     "serving",
@@ -35,6 +36,7 @@ Availability = Literal["read", "missing", "damaged", "unread", "unrecorded"]
 LossExtent = Literal["none", "unknown", "some", "since-snapshot"]
 """What is established about lost writes. Each value outweighs those before it."""
 Severity = Literal["failure", "warning", "note"]
+CheckpointSource = Literal["check", "backup"]
 
 INVENTORY_COPY, CONFIRMATION = "inventory.yaml", "confirmation.txt"
 """The files in a run's directory with the inventory as it was loaded, and with the text to confirm."""
@@ -119,6 +121,31 @@ class LossPeriod:
 
 
 @dataclass(frozen=True)
+class SeenMember:
+    """A member that was serving at a checkpoint."""
+
+    place: str
+    """Identifies its machine or its StatefulSet. Two clusters can have the same name and the same IDs."""
+    member_id: int
+    started_at: float | None
+    """When its process began, by its own clock; None if that is unknown."""
+
+
+@dataclass(frozen=True)
+class Checkpoint:
+    """A position in a cluster's history that includes every write which was acknowledged before a time."""
+
+    source: CheckpointSource
+    at: float
+    """In seconds since the epoch."""
+    cluster_id: int
+    term: int
+    index: int
+    revision: int
+    members: tuple[SeenMember, ...]
+
+
+@dataclass(frozen=True)
 class AssessedLoss:
     """What one diagnosis has established about the loss. `KeysDiscarded` adds the counts once the run has acted."""
 
@@ -172,6 +199,8 @@ class VerdictGiven:
     """The decisions that keys of the inventory make, spelled as flags."""
     assessed_loss: AssessedLoss | None = None
     """The value that `loss` puts into words; None if no loss is stated."""
+    checkpoint: Checkpoint | None = None
+    """Only a check records one."""
 
     @property
     def forces(self) -> bool:
@@ -363,6 +392,8 @@ class RunOutline:
     """The manual tasks that its own steps have listed."""
     repeated_steps: tuple[str, ...] = ()
     """The steps that have listed a task in an earlier run, and have passed in this one."""
+    bump: int = 0
+    """See `Ended.bump`."""
 
     @property
     def forces(self) -> bool:
@@ -393,7 +424,6 @@ class PlanRecorded:
 class PlannedStep:
     step: str
     number: float
-    """An integer for a shipped step. A site step may have a fraction."""
     title: str
     host: str
     stage: str
@@ -553,6 +583,8 @@ class Noted:
     """The work that a note with the topic `postponed` leaves for a later run."""
     code: str = ""
     """The problem code of a warning."""
+    cause: TaskCause = ""
+    """What may have happened, and makes this manual task necessary. A later run can rule it out."""
 
 
 @dataclass(frozen=True)
@@ -600,7 +632,7 @@ class FetchPending:
     place: str
     """Its path on the host."""
     copy: str
-    """The archive, relative to the run directory."""
+    """The name of the archive on the control node, as `backup/NAME`."""
     size: int
     """The estimated number of bytes."""
     is_redundant: bool = False
@@ -617,7 +649,7 @@ class BackupVerified:
     place: str
     """Its path on the host."""
     copy: str
-    """Its copy in the run directory; empty if it was not fetched."""
+    """The name of its copy on the control node, as `backup/NAME`; empty if it was not fetched."""
     sha256: str
     holds: str
     """What it was verified to contain."""
@@ -658,6 +690,8 @@ class KeysDiscarded:
     """The listed keys are the fault for which the member was replaced. No client has written them that way."""
     voters: tuple[int, ...] = ()
     """The voters of a `ForcedLog` whose whole WAL this list accounts for."""
+    has_later_revisions: bool = False
+    """One of those voters may have reached revisions that the survivor had not."""
 
     @property
     def lost_keys(self) -> int:
@@ -706,6 +740,12 @@ class Ended:
     """What to do before `next_command`, or in place of it. Indented lines are commands."""
     next_command: str = ""
     """The one command to run next."""
+    copies: str = ""
+    """Where the fetched copies are, and whether they are encrypted, in sentences."""
+
+    @property
+    def has_next_step(self) -> bool:
+        return bool(self.next_step or self.next_command)
 
 
 Record = (

@@ -1,6 +1,7 @@
 """Carry manual tasks over to the later runs of a recovery.
 
-Invariant: a task stays open until its step has passed again without listing it. A lasting task stays open even then.
+Invariant: a task stays open until its step has passed again without listing it. A lasting task stays open even then,
+unless its cause is ruled out. See `audit.report.tasks` for that.
 """
 
 from __future__ import annotations

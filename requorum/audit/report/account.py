@@ -16,6 +16,7 @@ from requorum.audit.report.findings import list_repeated_steps, list_task_notes
 from requorum.audit.report.loss import StatedLoss, assess_loss
 from requorum.audit.report.model import Report
 from requorum.audit.report.recovery import RESTORE, Recovery, found_quorum, recovery_of
+from requorum.audit.report.tasks import find_obsolete_tasks
 from requorum.common.text import first_line, plural
 from requorum.common.times import between, whole_seconds
 
@@ -249,7 +250,8 @@ def _list_tasks(report: Report) -> tuple[str, ...]:
         return tuple(filter(None, (ended.awaits, *ended.by_hand)))
     tasks = list_inherited_tasks(report.earlier, list_repeated_steps(report))
     tasks += [note.text for note in list_task_notes(report)]
-    return tuple(dict.fromkeys(tasks))
+    obsolete = find_obsolete_tasks(report, bump=0)
+    return tuple(task for task in dict.fromkeys(tasks) if task not in obsolete)
 
 
 def _left_to_do(report: Report, conclusion: Conclusion, first: RunOutline, tasks: tuple[str, ...]) -> Answer:
@@ -295,8 +297,8 @@ def _backups(report: Report, recovery: Recovery) -> Answer | None:
     # A resumed run verifies the earlier backups again, and may fetch them only then.
     recorded = sorted((backup for run in recovery.runs for backup in run.backups), key=lambda backup: bool(backup.copy))
     if backups := list({(backup.host, backup.place): backup for backup in recorded}.values()):
-        has_earlier = any(backup not in report.backups for backup in backups)
-        return _describe_backups(backups, report.terms.backups, has_earlier=has_earlier)
+        copies = report.ended.copies if report.ended else ""
+        return _describe_backups(backups, f"{report.terms.backups} {copies}".strip())
     # A restore onto empty hosts has nothing to copy, and an abort keeps the backups of the recovery.
     if report.terms.backups or not report.effective_changes:
         return None
@@ -305,15 +307,16 @@ def _backups(report: Report, recovery: Recovery) -> Answer | None:
     return None if report.terms.is_rollback else Answer("Backups", "None recorded")
 
 
-def _describe_backups(backups: list[BackupVerified], scope: str, *, has_earlier: bool) -> Answer:
+def _describe_backups(backups: list[BackupVerified], scope: str) -> Answer:
     copied = sum(bool(backup.copy) for backup in backups)
-    where = "in the directory of their run" if has_earlier else "in this run's directory"
     if copied == len(backups):
         headline = "Copied off the hosts"
-        detail = f"{plural(copied, 'verified backup')}, {where}."
+        detail = f"{plural(copied, 'verified backup')}, on the control node."
     elif copied:
         headline = "Partly copied off the hosts"
-        detail = f"{copied} of {len(backups)} verified backups are {where}. The others are only on the hosts."
+        detail = (
+            f"{copied} of {len(backups)} verified backups are on the control node. The others are only on the hosts."
+        )
     else:
         headline = "Only on the hosts"
         hosts = ", ".join(sorted({backup.host for backup in backups}))

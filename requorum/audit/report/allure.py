@@ -1,4 +1,4 @@
-"""Write allure-results/ from the report model, with one result per step and host, and one per answer of the account.
+"""Write allure-results/ from the report model, with one result per run, step and host, and one per answer of the account.
 
 Allure's pytest plugin would report an interrupted step as passed and omit the steps that were not reached, so the
 results are derived from the journal instead. File names and IDs depend only on the run and the step, so rebuilding
@@ -10,7 +10,7 @@ from __future__ import annotations
 import hashlib
 import json
 import uuid
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
@@ -30,6 +30,7 @@ from requorum.audit.journal.changes import ChangeReport, CommandReport
 from requorum.audit.journal.records import ATTACHMENTS, Attached, Run
 from requorum.audit.report.account import Account, Answer, account_of
 from requorum.audit.report.conclusion import rerun_command
+from requorum.audit.report.incident import IncidentRun, find_new_clusters, list_runs
 from requorum.audit.report.model import (
     AttachmentReport,
     Event,
@@ -41,14 +42,12 @@ from requorum.audit.report.model import (
     StepReport,
     WaitReport,
 )
-from requorum.audit.report.terms import describe_host
+from requorum.audit.report.terms import display_name
 from requorum.common.text import command_title, plural, visible
-from requorum.common.times import clock, duration, milliseconds
+from requorum.common.times import clock, date_and_clock, duration, milliseconds
 
 _NAMESPACE = uuid.UUID("6d1c0f0e-6a4b-5c56-9a0e-3f8f1f6f2b11")
 """An arbitrary, fixed UUID from which the result IDs are derived."""
-
-"""The control node's name in a journal."""
 
 _STATUS: dict[Outcome, str] = {
     "passed": Status.PASSED, "failed": Status.FAILED, "interrupted": Status.BROKEN, "blocked": Status.SKIPPED,
@@ -85,6 +84,10 @@ class _Writer:
     cluster: str
     run: str
     last: str
+    suite: str
+    """The suite that has the run's stages."""
+    folder: str = ""
+    """Where an earlier run of the incident has its files; empty for the directory's own run."""
 
     def attachment(self, record: int, name: str, text: str) -> Attachment:
         """Write the full text to a file named after its record, and return the reference to it."""
@@ -97,9 +100,11 @@ class _Writer:
         source = f"{_id(self.run, attached.file)}-attachment{Path(attached.file).suffix}"
         content = None
         with suppress(OSError):
-            content = (self.directory.parent / ATTACHMENTS / Path(attached.file).name).read_bytes()
+            content = (self.directory.parent / self.folder / ATTACHMENTS / Path(attached.file).name).read_bytes()
         if content is None or hashlib.sha256(content).hexdigest() != attached.sha256:
-            fault = f"{ATTACHMENTS}/{attached.file} is missing or does not match its checksum in the journal."
+            fault = (
+                f"{self.folder}{ATTACHMENTS}/{attached.file} is missing or does not match its checksum in the journal."
+            )
             return self.attachment(0, f"{visible(attached.name)} (unavailable)", fault)
         (self.directory / source).write_bytes(content)
         return Attachment(name=visible(attached.name), source=source, type=attached.media_type)
@@ -169,8 +174,8 @@ class _Writer:
 
     def step(self, step: StepReport, order: int) -> TestResult:
         began = step.began or step.ended or self.last
-        title = f"{step.name} [{describe_host(step.host)}]"
-        result = self._result(step.id, title, [self.cluster, step.stage or "Steps"], step.host, order)
+        title = f"{step.name} [{display_name(step.host)}]"
+        result = self._result(step.id, title, [self.suite, step.stage or "Steps"], step.host, order)
         result.status = _STATUS[step.outcome]
         result.start, result.stop = milliseconds(began), milliseconds(step.ended or self.last)
         result.statusDetails = _reason(step)
@@ -181,7 +186,7 @@ class _Writer:
         return result
 
     def survey(self, report: Report, host: str, events: list[Event]) -> TestResult:
-        result = self._result(f"survey[{host}]", f"Survey [{host}]", [self.cluster, "Survey"], host, 0)
+        result = self._result(f"survey[{host}]", f"Survey [{host}]", [self.suite, "Survey"], host, 0)
         surveyed = next((s for s in report.hosts if s.record.host == host), None)
         reached = surveyed is None or surveyed.record.reached
         result.status = Status.PASSED if reached else Status.SKIPPED
@@ -201,7 +206,7 @@ class _Writer:
             result.steps.insert(0, facts)
         return result
 
-    def answer(self, report: Report, name: str, answer: Answer, position: int) -> TestResult:
+    def answer(self, name: str, answer: Answer, start: int) -> TestResult:
         """Return an answer as a suite of its own, because Allure's first page shows only the names of the suites.
 
         An answer that needs attention is `broken`. With the status `unknown`, Allure 2 would still show 100 %.
@@ -211,12 +216,25 @@ class _Writer:
         result.status = Status.BROKEN if answer.needs_attention else Status.PASSED
         prefix = "NEEDS ATTENTION: " if answer.needs_attention else ""
         result.statusDetails = StatusDetails(message=visible(f"{prefix}{answer}"))
-        result.start = result.stop = milliseconds(report.began) + position  # Allure sorts by start time
+        result.start = result.stop = start  # Allure sorts by start time
+        return result
+
+    def start(self, run: IncidentRun, report: Report) -> TestResult:
+        """Return the first result of a run's suite, which says who ran which command."""
+        title = f"Command: {run.command}"
+        result = self._result("account[command]", title, [self.suite, title], "", 0)
+        result.status = Status.PASSED
+        details = [f"Started by {run.outline.operator} at {date_and_clock(report.began)}.", *run.outline.decisions]
+        details += [f"Reason: {run.outline.reason}"] if run.outline.reason else []
+        result.statusDetails = StatusDetails(message=visible("\n".join(details)))
+        result.start = result.stop = milliseconds(report.began)
         return result
 
     def _result(self, name: str, title: str, suites: list[str], host: str, order: int) -> TestResult:
-        result = TestResult(uuid=_id(self.run, name), name=visible(title), fullName=f"{self.cluster}: {name}")
-        result.testCaseId = result.historyId = _id(self.cluster, name)
+        # Allure would hide a result as a retry if a later one had the same identity.
+        identity = f"{name} in run {self.run}" if self.folder else name
+        result = TestResult(uuid=_id(self.run, name), name=visible(title), fullName=f"{self.cluster}: {identity}")
+        result.testCaseId = result.historyId = _id(self.cluster, identity)
         result.titlePath = [visible(suite) for suite in suites]
         labels = dict(zip(("parentSuite", "suite"), suites, strict=False))
         labels |= {"target": host, "order": str(order), "framework": "requorum"}
@@ -253,11 +271,28 @@ def _property(text: str) -> str:
     return visible(text).replace("\\", "\\\\").replace("\n", " ")
 
 
-def _describe_run(account: Account) -> Answer:
+def _describe_incident(incident: Sequence[IncidentRun], account: Account) -> dict[str, Answer]:
+    """Return who began a new cluster, and which evidence is missing. One run alone needs neither."""
+    if len(incident) == 1:
+        return {}
+    answers = {}
+    for new in find_new_clusters(incident, account.recovery):
+        detail = f"The operator's command was: {new.run.command}" if new.run.command else ""
+        answers[f"new_cluster_{new.run.number}"] = Answer("New cluster", new.sentence.removesuffix("."), detail)
+    for run in incident:
+        if run.fault:
+            label = f"Evidence of run {run.number}"
+            answers[f"evidence_{run.number}"] = Answer(label, "Missing or damaged", run.fault, "warn")
+    return answers
+
+
+def _describe_run(account: Account, incident: Sequence[IncidentRun]) -> Answer:
     """Return the counts of the other reports. Allure's own count includes the account and the surveys."""
     outcomes = ", ".join(f"{count} {outcome}" for outcome, count in account.step_counts.items())
     steps = plural(sum(account.step_counts.values()), "step") + (f" ({outcomes})" if outcomes else "")
     headline = f"{steps}, {plural(account.change_count, 'change')}, {duration(account.seconds or 0)}"
+    if len(incident) > 1:
+        return Answer(f"Last of {len(incident)} runs", headline, "Each run has a suite of its own.")
     return Answer("This run", headline, "Allure's other results are the account and the surveys.")
 
 
@@ -304,20 +339,46 @@ def _survey(report: Report) -> Iterable[tuple[str, list[Event]]]:
 
 
 def write_results(report: Report, directory: Path) -> None:
-    """Write the results of a run into an existing, empty directory inside the run's directory.
+    """Write the results of an incident's runs into an existing, empty directory inside the run's directory.
 
     Raises OSError if a file cannot be written.
     """
     if report.run is None:
         return
-    writer = _Writer(directory, report.run.cluster, report.run.run, report.last)
+    cluster = report.run.cluster
+    writer = _Writer(directory, cluster, report.run.run, report.last, suite=cluster)
     account = account_of(report)
-    answers = account.answers | {"run": _describe_run(account)}
+    incident = list_runs(report, account.recovery)
+    answers = account.answers | _describe_incident(incident, account) | {"run": _describe_run(account, incident)}
+    start = milliseconds(next(run.report.began for run in incident if run.report))
+    if len(incident) > 1:
+        start -= len(answers)  # so that the answers precede the first run's command
     for position, (name, answer) in enumerate(answers.items()):
-        result = writer.answer(report, name, answer, position)
-        if name == "run":  # so that Allure's duration is that of the run
+        result = writer.answer(name, answer, start + position)
+        if name == "run":  # so that Allure's duration is that of the incident
             result.stop = max(result.start, milliseconds(report.last))
         writer.result(result)
+    if len(incident) == 1:
+        _write_steps(writer, report)
+    else:
+        for run in incident:
+            _write_suite(directory, cluster, run)
+    _write_run(directory, report, report.run, account, answers.values())
+    categories = [{"name": n, "matchedStatuses": [s], "messageRegex": r} for n, s, r in _CATEGORIES]
+    _write_json(directory / "categories.json", categories)
+
+
+def _write_suite(directory: Path, cluster: str, run: IncidentRun) -> None:
+    """Write the results of one of several runs."""
+    if run.report is None:
+        return
+    suite = f"Run {run.number} by {run.outline.operator}: {run.outline.result or 'outcome unknown'}"
+    writer = _Writer(directory, cluster, run.outline.run, run.report.last, suite, run.folder)
+    writer.result(writer.start(run, run.report))
+    _write_steps(writer, run.report)
+
+
+def _write_steps(writer: _Writer, report: Report) -> None:
     for host, events in _survey(report):
         writer.result(writer.survey(report, host, events))
     latest = 0
@@ -327,6 +388,3 @@ def write_results(report: Report, directory: Path) -> None:
             result.start = result.stop = max(result.start, latest + 1)
         latest = max(latest, result.start)
         writer.result(result)
-    _write_run(directory, report, report.run, account, answers.values())
-    categories = [{"name": n, "matchedStatuses": [s], "messageRegex": r} for n, s, r in _CATEGORIES]
-    _write_json(directory / "categories.json", categories)

@@ -8,7 +8,6 @@ import json
 import os
 import re
 import shutil
-import signal
 import subprocess
 import tempfile
 from collections.abc import Callable, Sequence
@@ -16,8 +15,10 @@ from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 
-from requorum.audit.integrity.seal import ALLURE
+from requorum.audit.integrity.seal import ALLURE, ALLURE_PAGE
 from requorum.common.bundle import cache_directory
+from requorum.common.files import write_atomically
+from requorum.common.process import run_detached
 
 PINNED = Path(__file__).parent / "allure_cli"
 """The directory with package.json and its lock file."""
@@ -33,7 +34,6 @@ _NO_NODE = (
 ).format(*OLDEST_NODE)
 
 
-PAGE = "allure.html"
 SWITCH = "REQUORUM_ALLURE"
 """With the value `off`, runs do not write the page."""
 RUN_SECONDS = 60.0
@@ -118,30 +118,16 @@ def find_node(*, with_npm: bool = False) -> Node | None:
 
 def run_tool(failure: str, command: Sequence[str], directory: Path | None, seconds: float) -> str:
     """Run a program without a terminal and return its output. Raises AllureError with a sentence that starts with `failure`."""
+    environment = {**os.environ, "ALLURE_NO_ANALYTICS": "true", "NO_COLOR": "1"}
     try:
-        process = subprocess.Popen(
-            command,
-            cwd=directory,
-            env={**os.environ, "ALLURE_NO_ANALYTICS": "true", "NO_COLOR": "1"},
-            stdin=subprocess.DEVNULL,
-            stdout=subprocess.PIPE,
-            stderr=subprocess.STDOUT,
-            errors="replace",
-            start_new_session=True,
-        )
+        ended = run_detached(command, seconds, environment, directory=directory, stderr=subprocess.STDOUT)
     except OSError as error:
         raise AllureError(f"{failure}: {command[0]}: {error.strerror or error}.") from None
-    with process:
-        try:
-            output, _ = process.communicate(timeout=seconds)
-        except subprocess.TimeoutExpired:
-            raise AllureError(f"{failure} within {seconds:g} s.") from None
-        finally:
-            if process.returncode is None:
-                with suppress(ProcessLookupError):
-                    os.killpg(process.pid, signal.SIGKILL)
-    if process.returncode != 0:
-        raise AllureError(f"{failure}: {_cause(output) or f'exit code {process.returncode}'}.")
+    except subprocess.TimeoutExpired:
+        raise AllureError(f"{failure} within {seconds:g} s.") from None
+    output = ended.stdout.decode(errors="replace")
+    if ended.returncode != 0:
+        raise AllureError(f"{failure}: {_cause(output) or f'exit code {ended.returncode}'}.")
     return output
 
 
@@ -193,7 +179,7 @@ def without_network(page: str) -> str:
     page = _ANALYTICS_SCRIPT.sub("", _REMOTE_SCRIPT.sub("", page))
     page, heads = re.subn(r"<head>", lambda head: f"{head[0]}\n{_POLICY}", page, count=1)
     if not heads or any(host in page for host in _ANALYTICS_HOSTS):
-        raise AllureError(f"{PAGE} was not written: the page of this Allure release would contact the network.")
+        raise AllureError(f"{ALLURE_PAGE} was not written: the page of this Allure release would contact the network.")
     return page
 
 
@@ -205,20 +191,16 @@ def _results_of(folder: Path) -> Path:
 
 
 def _write(folder: Path, allure: Allure, seconds: float) -> Path:
-    page, partial = folder / PAGE, folder / f"{PAGE}.new"
+    page = folder / ALLURE_PAGE
     try:
         with tempfile.TemporaryDirectory(prefix="requorum-allure-") as name:
             scratch = Path(name)
             command = (*allure.command, "generate", *_arguments(allure, _results_of(folder), scratch))
-            run_tool(f"Allure did not write {PAGE}", command, scratch, seconds)
+            run_tool(f"Allure did not write {ALLURE_PAGE}", command, scratch, seconds)
             text = (scratch / "out/index.html").read_text(encoding="utf-8", errors="replace")
-        partial.write_text(without_network(text), encoding="utf-8")
-        partial.replace(page)
+        write_atomically(page, without_network(text).encode())
     except OSError as error:
         raise AllureError(f"{page} was not written: {error.strerror or error}.") from None
-    finally:
-        with suppress(OSError):
-            partial.unlink()
     return page
 
 

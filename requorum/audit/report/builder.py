@@ -79,7 +79,9 @@ class _Step:
                 events.append(WaitReport(entry.at, "", record.what, record.seconds))
             case records.Noted():
                 events.append(
-                    NoteReport(entry.at, record.host, record.text, record.topic, record.is_lasting, record.code)
+                    NoteReport(
+                        entry.at, record.host, record.text, record.topic, record.is_lasting, record.code, record.cause
+                    )
                 )
             case records.HostAwaited():
                 full = f" Run {record.found_by} found it unreachable." if record.found_by else ""

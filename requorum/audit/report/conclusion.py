@@ -5,7 +5,6 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Literal
 
-from requorum.audit.journal.changes import ChangeReport
 from requorum.audit.journal.records import ABORT_TOO_LATE, Ended, Run
 from requorum.audit.report.model import Effect, Report, StepReport
 from requorum.common import invocation
@@ -25,21 +24,6 @@ _Outcome = tuple[Tone, str, str, str]
 
 
 @dataclass(frozen=True, slots=True)
-class Briefing:
-    """What the terminal has shown as the state, its cause and the next step. `Ended` describes the fields."""
-
-    state: str
-    causes: tuple[str, ...]
-    also: str
-    next_step: str
-    next_command: str
-
-    @property
-    def has_next_step(self) -> bool:
-        return bool(self.next_step or self.next_command)
-
-
-@dataclass(frozen=True, slots=True)
 class Conclusion:
     tone: Tone
     headline: str
@@ -48,8 +32,8 @@ class Conclusion:
     """What was changed, or how many members are healthy."""
     explanation: str
     """What the outcome means for the operator, in full sentences. Empty if `briefing` says it all."""
-    briefing: Briefing | None
-    """None for a killed run, a broken journal, or a journal from before 0.9.0."""
+    briefing: Ended | None
+    """The last record, if it has the state, cause or next step that the terminal has shown. Before 0.9.0, none has."""
     advice: tuple[str, ...]
     """The remedies of a run that did not succeed. An entry may have several lines."""
     codes: tuple[str, ...]
@@ -60,11 +44,8 @@ class Conclusion:
     stopped_by: tuple[StepReport, ...]
     """The steps that failed or were interrupted."""
     last_finished: StepReport | None
-    unknown: tuple[ChangeReport, ...]
-    """The changes that may or may not have been applied."""
     healthy: tuple[str, ...]
     missing: tuple[str, ...]
-    writable_at: str
 
     @property
     def title(self) -> str:
@@ -106,10 +87,8 @@ def conclude(report: Report) -> Conclusion:
         leads_to_recovery=leads_to_recovery,
         stopped_by=stopped_by,
         last_finished=max(finished, key=lambda step: step.record, default=None),
-        unknown=report.unknown_changes,
         healthy=report.ended.healthy if report.ended else (),
         missing=report.ended.missing if report.ended else (),
-        writable_at=report.writable_at,
     )
 
 
@@ -118,13 +97,12 @@ def rerun_command(run: Run) -> str:
     return invocation.repeated(run.argv)
 
 
-def _read_briefing(report: Report) -> Briefing | None:
+def _read_briefing(report: Report) -> Ended | None:
     ended = report.ended
     if ended is None or report.chain.fault:
         return None
-    briefing = Briefing(ended.state, ended.causes, ended.also, ended.next_step, ended.next_command)
-    if briefing.state or briefing.causes or briefing.also or briefing.has_next_step:
-        return briefing
+    if ended.state or ended.causes or ended.also or ended.has_next_step:
+        return ended
     return None
 
 
@@ -208,6 +186,8 @@ def _failed(report: Report, run: Run, ended: Ended, stopped_by: tuple[StepReport
             f"On a terminal, run the same command again to confirm. Without a terminal, add --confirm {run.cluster}."
         )
         return "bad", "NOT CONFIRMED", _describe_changes(report), explanation
+    if ended.result == "checks":  # None has failed, but too many were skipped.
+        return "warn", "CHECKS INCOMPLETE", _describe_changes(report), _as_sentence(ended.answer)
     refused = ended.result == REFUSED
     if not stopped_by:  # no step failed, so only the final record has the reason
         return "bad", "REFUSED" if refused else "STOPPED", _describe_changes(report), _as_sentence(ended.answer)
@@ -226,9 +206,10 @@ def _describe_changes(report: Report) -> str:
     """Summarise the changes in a few words. A failed change counts, because it may be partly applied."""
     if report.unknown_changes:
         return f"the result of {plural(len(report.unknown_changes), 'change')} is unknown"
+    scope = " by the last run" if report.earlier or report.enclosed else ""
     if not report.effective_changes:
-        return "nothing was changed"
-    return f"{plural(len(report.effective_changes), 'change')} made, none with an unknown result"
+        return f"nothing was changed{scope}"
+    return f"{plural(len(report.effective_changes), 'change')} made{scope}, none with an unknown result"
 
 
 def _describe_failure(report: Report, stopped_by: tuple[StepReport, ...]) -> str:

@@ -20,6 +20,7 @@ def merge_alike(records: Iterable[KeysDiscarded]) -> list[KeysDiscarded]:
             hosts=tuple(dict.fromkeys(first.hosts + record.hosts)),
             voters=tuple(dict.fromkeys(first.voters + record.voters)),
             is_altered=first.is_altered and record.is_altered,
+            has_later_revisions=first.has_later_revisions or record.has_later_revisions,
         )
     return list(merged.values())
 

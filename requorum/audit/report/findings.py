@@ -53,7 +53,7 @@ def list_task_notes(report: Report) -> Iterator[Noted]:
     for step_id, events in [("", report.survey), *((step.id, step.all_events) for step in report.steps)]:
         for event in events:
             if isinstance(event, NoteReport) and event.topic == "manual-task":
-                yield Noted(step_id, event.host, event.text, event.topic, event.is_lasting)
+                yield Noted(step_id, event.host, event.text, event.topic, event.is_lasting, cause=event.cause)
 
 
 def list_repeated_steps(report: Report) -> tuple[str, ...]:

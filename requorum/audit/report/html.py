@@ -1,6 +1,6 @@
 """Render report.html from the template.
 
-The page is one file with no scripts and no network access. The same journal always gives the same bytes.
+The page is one file with no scripts and no network access. The same journals always give the same bytes.
 """
 
 from __future__ import annotations
@@ -15,8 +15,9 @@ from markupsafe import Markup, escape
 
 from requorum.audit.journal.changes import ChangeReport, CommandReport
 from requorum.audit.report.account import account_of
-from requorum.audit.report.conclusion import rerun_command
+from requorum.audit.report.conclusion import conclude, rerun_command
 from requorum.audit.report.findings import describe_confirmation
+from requorum.audit.report.incident import find_new_clusters, list_runs
 from requorum.audit.report.model import (
     AttachmentReport,
     Event,
@@ -26,9 +27,9 @@ from requorum.audit.report.model import (
     StepReport,
     WaitReport,
 )
-from requorum.audit.report.overview import absence, key_facts
+from requorum.audit.report.overview import key_facts
 from requorum.audit.report.performance import TICKS, draw_bars
-from requorum.audit.report.terms import describe_host
+from requorum.audit.report.terms import display_name
 from requorum.audit.report.timeline import timeline_of
 from requorum.common import text, times
 
@@ -51,18 +52,17 @@ def render_page(report: Report, *, is_sealed: bool = True) -> str:
     account = account_of(report)
     recovery = account.recovery
     is_outage_stated = "is_over" in account.answers and account.seconds_without_writes is not None
+    incident = list_runs(report, recovery)
     return template.render(
         report=report,
+        incident=incident,
+        new_clusters=find_new_clusters(incident, recovery),
         recovery=recovery,
         facts=key_facts(report, recovery, is_outage_stated=is_outage_stated),
         timeline=timeline_of(report, recovery, account.loss.total.period if account.loss else None),
         account=account,
         conclusion=account.conclusion,
         is_sealed=is_sealed,
-        anchors={step.id: f"step-{number}" for number, step in enumerate(report.steps, start=1)},
-        steps_by_id={step.id: step for step in report.steps},
-        stages=[(stage, list(steps)) for stage, steps in groupby(report.steps, key=lambda step: step.stage)],
-        survey_labels=list(dict.fromkeys(label for survey in report.hosts for label, _ in survey.record.found)),
     )
 
 
@@ -88,14 +88,17 @@ def _environment() -> Environment:
         visible=text.visible,
         prose=_prose,
         cause=_cause,
-        host=describe_host,
+        host=display_name,
         excerpt=text.excerpt,
         shorten=text.shorten,
         size=text.size,
         draw_bars=draw_bars,
         command_title=text.command_title,
         readable_sizes=text.readable_sizes,
-        absence=absence,
+        plural=text.plural,
+        conclude=conclude,
+        group_stages=_group_stages,
+        survey_labels=_list_survey_labels,
         css_string=_css_string,
         describe_confirmation=describe_confirmation,
         clock=times.clock,
@@ -138,6 +141,14 @@ def _css_string(value: str) -> Markup:
 def _group_events(events: Iterable[Event]) -> list[tuple[str, list[Event]]]:
     """Group consecutive events of one kind, so that a long series of commands can be folded."""
     return [(_EVENT_KINDS[kind], list(group)) for kind, group in groupby(events, key=type)]
+
+
+def _group_stages(steps: Iterable[StepReport]) -> list[tuple[str, list[StepReport]]]:
+    return [(stage, list(group)) for stage, group in groupby(steps, key=lambda step: step.stage)]
+
+
+def _list_survey_labels(report: Report) -> list[str]:
+    return list(dict.fromkeys(label for survey in report.hosts for label, _ in survey.record.found))
 
 
 def _found_without_rollback(step: StepReport) -> str:

@@ -24,6 +24,7 @@ from requorum.audit.journal.records import (
     SnapshotGiven,
     StepOutcome,
     StoreMeasured,
+    TaskCause,
     VerdictGiven,
 )
 from requorum.audit.plan_comparison import Comparison
@@ -32,6 +33,9 @@ from requorum.common.times import between
 
 Recorded = TypeVar("Recorded")
 Outcome = StepOutcome | Literal["not reached"]
+
+EARLIER_RUNS = "earlier-runs"
+"""The directory in a run's directory that has one for each earlier run of the incident."""
 
 
 class Effect(Enum):
@@ -60,6 +64,7 @@ class NoteReport:
     topic: NoteTopic
     is_lasting: bool = False
     code: str = ""
+    cause: TaskCause = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -210,6 +215,19 @@ class Chain:
     """Why that line fails."""
 
 
+@dataclass(frozen=True, slots=True)
+class EnclosedRun:
+    """An earlier run of the incident, as its copy in `EARLIER_RUNS` shows it."""
+
+    name: str
+    report: Report | None
+    """None if its journal shows no run."""
+    seal_digest: str
+    """Empty if it has no seal."""
+    faults: tuple[str, ...]
+    """What is wrong with its evidence, in sentences."""
+
+
 @dataclass(slots=True)
 class Report:
     chain: Chain
@@ -229,6 +247,8 @@ class Report:
     ended: Ended | None = None
     earlier: tuple[RunOutline, ...] = ()
     """The earlier runs of the same recovery, oldest first."""
+    enclosed: tuple[EnclosedRun, ...] = ()
+    """The copies of those runs, and of the attempts that led to them."""
     plan: Comparison | None = None
     """Planned against done, if the run wrote a plan or was given one."""
     snapshot: SnapshotGiven | None = None

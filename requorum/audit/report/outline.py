@@ -161,6 +161,7 @@ def outline_of(report: Report) -> RunOutline:
         # The steps of the first release had other IDs, so no later run could close their tasks.
         tasks=tuple(note for note in list_task_notes(report) if not note_topic(note.text)),
         repeated_steps=list_repeated_steps(report),
+        bump=(report.ended.bump or 0) if report.ended else 0,
     )
 
 

@@ -115,7 +115,7 @@ def _snapshot(report: Report) -> Iterator[Fact]:
 
 def _point_of_no_return(report: Report, recovery: Recovery) -> Iterator[Fact]:
     label, crossing, own = "Point of no return", recovery.no_return, recovery.runs[-1]
-    names = [run.run for run in recovery.runs]
+    names = [run.run for run in recovery.incident]
     run = f", in run {names.index(crossing.run) + 1} of {len(names)}" if crossing.at and len(names) > 1 else ""
     where = f"{date_and_clock(crossing.at)}{run}. Step {crossing.step}."
     if crossing.state == "passed":
@@ -129,11 +129,13 @@ def _point_of_no_return(report: Report, recovery: Recovery) -> Iterator[Fact]:
 
 
 def _duration(report: Report, recovery: Recovery) -> Fact:
-    span = f"{date_and_clock(recovery.began)} to {_time_after(recovery.began, report.last)}"
-    length = duration(between(recovery.began, report.last))
-    if len(recovery.runs) == 1:
+    runs = recovery.incident
+    began = next((run.began for run in runs if run.began), "")
+    span = f"{date_and_clock(began)} to {_time_after(began, report.last)}"
+    length = duration(between(began, report.last))
+    if len(runs) == 1:
         return Fact("Duration" if report.ended else "Duration to the last record", length, span)
-    value = f"{'' if recovery.is_complete else 'at least '}{length} in {len(recovery.runs)} runs"
+    value = f"{'' if recovery.is_complete else 'at least '}{length} in {len(runs)} runs"
     return Fact("Duration", value, span, "#runs")
 
 

@@ -7,7 +7,7 @@ from dataclasses import dataclass, replace
 from typing import Literal
 
 from requorum.audit.journal.records import NoReturn, RunOutline
-from requorum.audit.report.model import Report
+from requorum.audit.report.model import EnclosedRun, Report
 from requorum.audit.report.outline import MEANINGS, function_of, outline_of
 from requorum.common.times import between
 
@@ -54,6 +54,14 @@ class Recovery:
     runs: tuple[RunOutline, ...]
     outages: tuple[Outage, ...]
     no_return: Crossing
+    attempts: tuple[RunOutline, ...] = ()
+    """The incident's other runs, which were refused, failed before their first change or were rolled back."""
+
+    @property
+    def incident(self) -> tuple[RunOutline, ...]:
+        """The runs and the attempts, oldest first."""
+        earlier = sorted((*self.attempts, *self.runs[:-1]), key=lambda run: run.run)
+        return (*earlier, self.runs[-1])
 
     @property
     def is_complete(self) -> bool:
@@ -75,11 +83,11 @@ class Recovery:
 
     @property
     def operators(self) -> tuple[str, ...]:
-        return tuple(dict.fromkeys(run.operator for run in self.runs if run.operator))
+        return tuple(dict.fromkeys(run.operator for run in self.incident if run.operator))
 
     @property
     def reasons(self) -> tuple[str, ...]:
-        return tuple(dict.fromkeys(run.reason for run in self.runs if run.reason))
+        return tuple(dict.fromkeys(run.reason for run in self.incident if run.reason))
 
     @property
     def seconds_without_quorum(self) -> float | None:
@@ -104,7 +112,13 @@ def recovery_of(report: Report) -> Recovery:
     is_resumed = run is not None and run.mode in ("recovery", "abort") and run.recovery != run.run
     if run and is_resumed and not report.earlier:
         runs = (RunOutline(run.recovery, "unrecorded"), *runs)  # as in journals of the first release
-    return Recovery(runs, tuple(_outages(runs)), _crossing(runs))
+    names = {outline.run for outline in runs}
+    attempts = tuple(_outline_copy(copy) for copy in report.enclosed if copy.name not in names)
+    return Recovery(runs, tuple(_outages(runs)), _crossing(runs), attempts)
+
+
+def _outline_copy(copy: EnclosedRun) -> RunOutline:
+    return replace(outline_of(copy.report), run=copy.name) if copy.report else RunOutline(copy.name, "damaged")
 
 
 def found_quorum(run: RunOutline) -> bool:

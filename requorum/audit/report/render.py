@@ -11,14 +11,16 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 
 from requorum.audit.integrity import seal as seals
-from requorum.audit.integrity.seal import ALLURE, JOURNAL, REPORT, SUMMARY, Seal, write_atomically
+from requorum.audit.integrity.seal import ALLURE, JOURNAL, REPORT, SUMMARY, Seal
 from requorum.audit.integrity.verify import Finding, Verification, verify
-from requorum.audit.journal.file import SEAL, Entry, Journal, VerificationError
+from requorum.audit.journal.file import SEAL
 from requorum.audit.report.allure import write_results
-from requorum.audit.report.builder import build_report
+from requorum.audit.report.enclosure import enclose_earlier_runs, read_enclosed_runs, read_journal
 from requorum.audit.report.html import render_page
 from requorum.audit.report.model import Report
 from requorum.audit.report.summary import render_summary
+from requorum.common.fetched import FETCHED
+from requorum.common.files import write_atomically
 
 _RENDERED = (REPORT, SUMMARY, ALLURE)
 
@@ -28,20 +30,15 @@ class RenderError(Exception):
 
 
 def read_report(directory: Path) -> Report:
-    """Return the report of the run in `directory`.
+    """Return the report of the run in `directory`, with the earlier runs that are enclosed there.
 
     If the journal fails verification, the report covers the records before the fault and includes the fault. Raises
     OSError if the journal cannot be read, and RenderError.
     """
-    entries: list[Entry] = []
-    line = 0
-    fault = ""
-    try:
-        entries.extend(Journal(directory / JOURNAL).entries(strict=True))
-    except VerificationError as error:
-        line, fault = error.line, error.reason
     with _explaining():
-        return build_report(entries, line, fault)
+        report = read_journal(directory)
+        report.enclosed = read_enclosed_runs(directory)
+    return report
 
 
 def render_pages(report: Report, *, is_sealed: bool = True) -> dict[str, bytes]:
@@ -92,11 +89,13 @@ class StillRunningError(Exception):
     """The directory is in use by its run, which will write the reports itself."""
 
 
-def render_missing(directory: Path) -> tuple[Verification, list[str]]:
+def render_missing(directory: Path, *, encloses: bool = False) -> tuple[Verification, list[str]]:
     """Render what is missing. Return the verification, less the findings that were remedied, and the names written.
 
     Nothing is rendered from a journal that contradicts the seal or an existing report. A sealed report that was removed
     is restored only if it comes out with its sealed hash. Raises NotARunError, StillRunningError, RenderError or OSError.
+
+    With `encloses`, a run that was killed first gets the copies of its earlier runs, which it would have made at its end.
     """
     with exclusively(directory):
         verification = verify(directory)
@@ -108,6 +107,8 @@ def render_missing(directory: Path) -> tuple[Verification, list[str]]:
         missing = [name for name in _RENDERED if not os.path.lexists(directory / name)]
         if not (missing or removed) or not _may_render(verification, missing):
             return verification, []
+        if encloses and not verification.digest and len(missing) == len(_RENDERED):
+            enclose_earlier_runs(directory.resolve())
         written = _render(directory, missing, removed, verification.seal)
     verification.findings = [
         f for f in verification.findings if f.kind != "removed" or not os.path.lexists(directory / f.path)
@@ -123,7 +124,7 @@ def _may_render(verification: Verification, missing: list[str]) -> bool:
 
 
 def _is_harmless(finding: Finding, verification: Verification) -> bool:
-    if finding.path.startswith("backup/"):
+    if finding.path.startswith(f"{FETCHED}/"):
         return True
     is_report = finding.path.partition("/")[0] in _RENDERED
     return is_report and finding.kind == "removed" and verification.seal is not None
@@ -135,7 +136,7 @@ def _render(directory: Path, missing: list[str], removed: list[str], seal: Seal 
     written = []
     for name, data in render_pages(report, is_sealed=seal is not None).items():
         if name in missing and sealed.get(name) in (None, seals.digest_of(data)):
-            seals.write_atomically(directory / name, data)
+            write_atomically(directory / name, data)
             written.append(name)
     results = [name for name in removed if name.startswith(f"{ALLURE}/")]
     if ALLURE not in missing and not results:

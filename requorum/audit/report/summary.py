@@ -89,6 +89,7 @@ def summarize(report: Report) -> dict[str, object]:
         "operator": run.operator if run else "",
         "reason": run.reason if run else "",
         "earlier_runs": tuple(earlier.run for earlier in recovery.runs[:-1]),
+        "earlier_attempts": tuple(attempt.run for attempt in recovery.attempts),
         "recovery_started": recovery.began,
         "seconds_without_quorum": None if seconds is None else round(seconds, 1),
         "seconds_without_quorum_accuracy": recovery.accuracy,

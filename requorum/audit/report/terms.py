@@ -52,6 +52,6 @@ REPAIR = Terms(
 )
 
 
-def describe_host(name: str) -> str:
+def display_name(name: str) -> str:
     """Return what a reader calls a host. Journals, plans and test IDs store the control node as `bastion`."""
     return "control node" if name == "bastion" else name

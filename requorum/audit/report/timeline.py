@@ -17,7 +17,7 @@ from requorum.audit.journal.records import Action, LossPeriod, RunOutline
 from requorum.audit.report.model import Report
 from requorum.audit.report.outline import MEANINGS, function_of
 from requorum.audit.report.recovery import Recovery, found_quorum
-from requorum.audit.report.terms import describe_host
+from requorum.audit.report.terms import display_name
 from requorum.common.times import clock, duration, parse_time
 
 IDLE_SECONDS = 90.0
@@ -169,7 +169,7 @@ def timeline_of(report: Report, recovery: Recovery, period: LossPeriod | None = 
         states = (bar for run in runs for bar in _states(axis, run, host))
         role = "survivor" if host == report.survivor else ""
         lanes.append(_lane(axis, host, role, states, [action for action in actions if action.host == host]))
-    numbered = [(number, run) for number, run in enumerate(recovery.runs, start=1) if run.began]
+    numbered = [(recovery.incident.index(run) + 1, run) for run in recovery.runs if run.began]
     bars = tuple(_bar(axis, "run", f"run {number}", run.began, run.last) for number, run in numbered)
     breaks = tuple(
         Bar(stretch.left, stretch.right - stretch.left, "break", duration(stretch.ended - stretch.began), "", "")
@@ -281,7 +281,7 @@ def _lane(axis: Axis, name: str, role: str, states: Iterable[Bar], actions: list
 
 
 def _describe(action: Action, lane: str) -> str:
-    host = "" if action.host == lane else f", {describe_host(action.host)}"
+    host = "" if action.host == lane else f", {display_name(action.host)}"
     return f"{action.name}{host}" + ("" if action.outcome == "passed" else f" ({action.outcome})")
 
 

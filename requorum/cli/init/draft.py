@@ -5,6 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from pathlib import Path
 
+from requorum.common.parsing.urls import in_url
 from requorum.inventory import PlainHost, Ssh
 from requorum.inventory.model import Launching
 
@@ -23,8 +24,7 @@ class DraftHost(PlainHost):
         if self.is_local:
             return "this machine"
         user, port = self.ssh.user, self.ssh.port
-        address = f"[{self.address}]" if ":" in self.address else self.address
-        return f"{f'{user}@' if user else ''}{address}{f':{port}' if port else ''}"
+        return f"{f'{user}@' if user else ''}{in_url(self.address)}{f':{port}' if port else ''}"
 
 
 @dataclass(frozen=True, slots=True)

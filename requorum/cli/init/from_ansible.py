@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import difflib
 import os
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Mapping
 from dataclasses import replace
 from functools import cache
 from pathlib import Path
@@ -12,6 +12,7 @@ from pathlib import Path
 from requorum.cli.init.ansible.login import Translator, is_true, read_defaults
 from requorum.cli.init.ansible.source import Resolver, Source, load_source
 from requorum.cli.init.draft import Draft, DraftHost
+from requorum.common.text import name_some
 from requorum.hosts.clients.ansible.inventory import GROUP
 from requorum.inventory import MAX_HOSTS, Ssh
 from requorum.inventory.address import canonical_address
@@ -68,7 +69,7 @@ def draft_from_ansible(
         hosts[name] = host if name in names else same
     notes += source.notes
     notes += [
-        note if len(affected) == len(wanted) else f"{_listed(affected)}: {note}"
+        note if len(affected) == len(wanted) else f"{name_some(affected, _MAX_LISTED)}: {note}"
         for note, affected in translator.notes.items()
     ]
     etcd = tuple(hosts[name] for name in names)
@@ -101,13 +102,8 @@ def _no_hosts_error(source: Source, group: str) -> InitError:
         return InitError(f"{source.path} lists no hosts.", "Check that it is an Ansible inventory.")
     others = [name for name in source.groups if source.hosts_of(name)]
     near = [name for name in others if group.lower() in name.lower()] or difflib.get_close_matches(group, others)
-    groups = _listed(list(dict.fromkeys([*near, *others])))
+    groups = name_some(list(dict.fromkeys([*near, *others])), _MAX_LISTED)
     return InitError(reason, f"Give the group of the etcd hosts with --group NAME. These have hosts: {groups}.")
-
-
-def _listed(names: Sequence[str]) -> str:
-    rest = len(names) - _MAX_LISTED
-    return ", ".join(names[:_MAX_LISTED]) + (f" and {rest} more" if rest > 0 else "")
 
 
 def _route_through_bastion(

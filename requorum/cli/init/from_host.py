@@ -25,10 +25,11 @@ from requorum.hosts.diagnosis.lineage import own_id
 from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.facts.marker import urls_of
 from requorum.hosts.facts.network.addresses import parse_resolved, resolve_command
-from requorum.hosts.launchers.discovery.discover import Hints
 from requorum.hosts.launchers.facts.offline import advise_talos
+from requorum.hosts.survey.discovery.discover import Hints
 from requorum.hosts.survey.histories import read_busy_member
 from requorum.hosts.survey.questions import Questions
+from requorum.hosts.survey.responder import with_own_response
 from requorum.hosts.survey.surveyor import ReprovisionedError, Surveyor, UndiscoveredError
 from requorum.inventory import Backup
 from requorum.inventory.address import address_fault, canonical_address, name_fault
@@ -131,7 +132,7 @@ def _read_facts(host: DraftHost, hints: Hints) -> HostFacts:
     """Return a host's facts, with its data if etcd's member list is missing or in doubt. Raises RemoteError."""
     with closing(Remote(host)) as remote:
         surveyor = Surveyor({host.name: remote}, str(Backup().directory), hints={host.name: hints})
-        facts = surveyor.read_host(host.name)
+        facts = with_own_response(surveyor.read_host(host.name), surveyor.data)
         if facts.api.members is None and facts.has_data:
             return replace(facts, data=surveyor.data(facts))
         if facts.advisor.implies_control_plane and facts.api.members and len(facts.api.members.members) == 1:

@@ -9,7 +9,8 @@ from requorum.cli.init.draft import Draft, DraftHost
 from requorum.cli.init.probe import Probe
 from requorum.common.threads import map_concurrently
 from requorum.etcd.api.responses import Api
-from requorum.hosts.launchers.discovery.discover import Hints
+from requorum.hosts.survey.discovery.discover import Hints
+from requorum.hosts.survey.responder import with_own_response
 from requorum.hosts.survey.surveyor import Surveyor
 from requorum.inventory import Backup
 from requorum.k3s.facts import read_server
@@ -41,7 +42,8 @@ def _ask_member(host: DraftHost, draft: Draft) -> Api | None:
                 server = read_server(remote, draft.runtime, draft.unit)
                 return server.api if server.is_serving else None
             hints = {host.name: Hints(draft.unit, launching=draft.launching | host.launching)}
-            facts = Surveyor({host.name: remote}, str(Backup().directory), hints=hints).read_host(host.name)
+            surveyor = Surveyor({host.name: remote}, str(Backup().directory), hints=hints)
+            facts = with_own_response(surveyor.read_host(host.name), surveyor.data)
     except (RemoteError, SettingsError):
         return None  # The plan says why.
     return facts.api if facts.marker is None and facts.has_data else None

@@ -9,7 +9,7 @@ from contextlib import ExitStack, closing
 from requorum.cli.init.draft import Draft
 from requorum.cli.init.probe import Probe
 from requorum.common import invocation
-from requorum.hosts.launchers.discovery.discover import Hints
+from requorum.hosts.survey.discovery.discover import Hints
 from requorum.hosts.survey.questions import Questions, collect_questions
 from requorum.hosts.survey.surveyor import Surveyor
 from requorum.inventory import Backup

@@ -12,6 +12,7 @@ import yaml
 from requorum.cli.init.draft import Draft, DraftHost
 from requorum.cli.init.probe import Probe
 from requorum.common.parsing.utf8 import printable
+from requorum.common.text import and_more
 from requorum.inventory.model import Launching
 from requorum.plugin.output.layout import LABEL_WIDTH, grouped, labelled, sentence, table
 from requorum.remote import UnreachableError
@@ -167,7 +168,7 @@ def _host_table(draft: Draft, probes: Mapping[str, Probe]) -> str:
         names = [host.name, host.login] if has_own_names else [host.login]
         rows.append([label.ljust(LABEL_WIDTH - 2), *names, _access(host, probes.get(host.name))])
     if hidden := len(draft.hosts) - len(shown):
-        return f"{table(rows)}\n{'':{LABEL_WIDTH}}and {hidden} more"
+        return f"{table(rows)}\n{'':{LABEL_WIDTH}}{and_more(hidden)}"
     return table(rows)
 
 

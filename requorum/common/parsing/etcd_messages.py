@@ -30,6 +30,7 @@ DIVERGED = ("found data inconsistency with peers", "checkInitialHashKV failed")
 REMOVED = ("has been permanently removed",)
 BOOTSTRAPPED = ("has already been bootstrapped",)
 NO_LEADER = ("no leader", "is starting a new election", "failed to publish local member", "publish error")
+K3S_TEMPORARY = "Starting temporary etcd"  # k3s forces a copy of the data at each start, and that copy elects itself.
 HAS_LEADER = ("elected leader", "changed leader")
 READY = "ready to serve client requests"
 NO_ACCESS = ("permission denied", "not permitted")

@@ -42,6 +42,9 @@ _STATUS_FIELDS = frozenset({
 })  # fmt: skip
 """What systemd and the tools call their own state in a message."""
 
+_PATH_CONDITION = re.compile(r"(Condition|Assert)(Path|File|Directory)[A-Za-z]+")
+"""A unit's condition whose value is a path. systemd names it as the reason for not starting the unit."""
+
 _LOG_FIELDS = HARMLESS_SETTINGS | _STATUS_FIELDS | {
     "ts", "caller", "stacktrace", "target", "path", "dir", "dir-type", "member-dir", "address", "remote-addr",
     "etcd-version", "cluster-version", "cluster-id", "local-member-id", "remote-peer-id", "member-id", "variable-name",
@@ -138,7 +141,7 @@ def _redact_log_line(line: str) -> str:
             at = value.end() if value else at
             if line[at:].lstrip().startswith("#"):
                 return f"{line[:at]} {HIDDEN}"
-        elif match[2] in _STATUS_FIELDS or _PEER_URL.match(line, at):
+        elif match[2] in _STATUS_FIELDS or _PATH_CONDITION.fullmatch(match[2]) or _PEER_URL.match(line, at):
             continue
         elif match[1] and (value := _FLAG_VALUE.match(line, at)):
             line = f"{line[:at]}{HIDDEN}{line[value.end() :]}"

@@ -7,7 +7,7 @@ A value passes through three stages: splitting into words, `%` specifiers, and i
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field, replace
 from functools import lru_cache
 
@@ -195,3 +195,9 @@ def _unescape(text: str, at: int) -> tuple[str, int]:
             is_byte = match[2] or match[3]
             return bytes([code]).decode("utf-8", "surrogateescape") if is_byte else chr(code), match.end()
     return text[at : at + 2], at + 2
+
+
+def read_file_state(properties: Mapping[str, str]) -> str:
+    """Return `UnitFileState` from the output of `systemctl show`. systemd 219 (RHEL 7) reports `bad` for a masked unit."""
+    state = properties.get("UnitFileState", "")
+    return "masked" if state == "bad" and properties.get("LoadState") == "masked" else state

@@ -30,10 +30,11 @@ def verified_text(text: str, digest: str, path: str) -> str:
 
 def printable(text: str) -> str:
     """Return the text with every unprintable or control character escaped."""
+    if text.isprintable():
+        return text
     return "".join(char if char.isprintable() else char.encode("unicode_escape").decode("ascii") for char in text)
 
 
 def escape(data: bytes) -> str:
     """Return bytes as text without control characters. Backslashes are doubled, so that the text is unambiguous."""
-    text = data.replace(b"\\", b"\\\\").decode(errors="backslashreplace")
-    return text if text.isprintable() else printable(text)
+    return printable(data.replace(b"\\", b"\\\\").decode(errors="backslashreplace"))

@@ -6,13 +6,19 @@ quote that input in an error, so only known messages are passed on.
 
 from __future__ import annotations
 
+import math
+import re
 from abc import ABC, abstractmethod
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
+from requorum.etcd.api.responses import Status
+
 PROBE = "requorum/probe"
 """The key prefix under which Requorum writes, reads and deletes keys to verify that writes work."""
+MOST_LEASES = 300
+"""Each lease takes a request of its own, so no more than these are read."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -62,9 +68,33 @@ class EtcdClient(ABC):
         """Drop every revision before the current one, on all members. Each request may take `seconds`."""
 
     @abstractmethod
-    def defragment(self, seconds: int) -> None:
-        """Rewrite this member's database without its free pages. The member answers no request meanwhile.
+    def status(self) -> Status:
+        """Return this member's status."""
 
-        Each member compacts at its own pace, and records that it has not removed yet would be copied into the new file.
-        So this first asks for a compaction that has already happened, which waits for that work.
+    @abstractmethod
+    def read_shortest_lease(self) -> float | None:
+        """Return the shortest time to live that a lease was granted: infinite without any, and None if there are too many."""
+
+    @abstractmethod
+    def move_leader(self, successor: int) -> None:
+        """Ask this member, which has to be the leader, to hand over to the member with this ID."""
+
+    @abstractmethod
+    def wait_for_compaction(self, seconds: int) -> None:
+        """Wait until this member has removed the compacted records, by asking for a compaction that has already happened.
+
+        Each member compacts at its own pace, and a defragmentation would copy the records that are left.
         """
+
+    @abstractmethod
+    def remove_defragmented_file(self) -> None:
+        """Remove the unfinished copy of this member's database that a killed defragmentation may have left."""
+
+    @abstractmethod
+    def defragment(self, seconds: int) -> None:
+        """Rewrite this member's database without its free pages. Only `take_turn` may call this, because it harms clients."""
+
+
+def parse_shortest_lease(output: str) -> float:
+    """Return the shortest time to live in the output of any number of `etcdctl lease timetolive`."""
+    return min(map(float, re.findall(r"granted with TTL\(([1-9]\d*)s\)", output)), default=math.inf)

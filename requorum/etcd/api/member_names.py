@@ -24,10 +24,10 @@ def check_unique_names(members: Iterable[Member]) -> list[Problem]:
     return problems
 
 
-def member_name(member: Member | DbMember) -> str:
+def member_name(member: DbMember) -> str:
     """Return a member's name, or its ID if it was added and has never started."""
     return member.name or f"{member.id:x}"
 
 
-def member_names(members: Iterable[Member | DbMember]) -> str:
+def member_names(members: Iterable[DbMember]) -> str:
     return ", ".join(map(member_name, members))

@@ -6,35 +6,11 @@ import math
 from collections import defaultdict
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
-from typing import Any
+from typing import Annotated, Any, get_origin, get_type_hints
 
 _WAL_SYNCS = "etcd_disk_wal_fsync_duration_seconds"
 _BACKEND_COMMITS = "etcd_disk_backend_commit_duration_seconds"
 _ROUND_TRIPS = "etcd_network_peer_round_trip_time_seconds"
-_OWN_GAUGES = {
-    "started_at": "process_start_time_seconds",
-    "has_leader": "etcd_server_has_leader",
-    "leader_changes": "etcd_server_leader_changes_seen_total",
-    "bytes_in_use": "etcd_mvcc_db_total_size_in_use_in_bytes",
-    "compact_revision": "etcd_debugging_mvcc_compact_revision",
-    "quota": "etcd_server_quota_backend_bytes",
-    "resident_bytes": "process_resident_memory_bytes",
-    "cpu_seconds": "process_cpu_seconds_total",
-}
-_HOST_GAUGES = {
-    "cpu_wait_seconds": "host_cpu_wait_seconds",
-    "major_faults": "host_major_faults",
-    "waiting_threads": "host_threads_waiting_for_disk",
-    "runnable_threads": "host_threads_runnable",
-    "cpu_limit": "host_cpu_limit",
-    "memory_limit": "host_memory_limit_bytes",
-}
-"""remote/probes/process_load.sh adds these."""
-_GAUGES = _OWN_GAUGES | _HOST_GAUGES
-WANTED = (_WAL_SYNCS, _BACKEND_COMMITS, f"{_ROUND_TRIPS}_sum", f"{_ROUND_TRIPS}_count", *_GAUGES.values())
-"""The beginnings of the lines that are read."""
-WANTED_PATTERN = f"^({'|'.join(WANTED)})"
-
 BOUNDS: tuple[float, ...] = (*(2**power / 1000 for power in range(14)), math.inf)
 """The upper bounds of etcd's buckets for disk operations, in seconds."""
 
@@ -90,28 +66,28 @@ class RoundTrips:
 
 @dataclass(frozen=True, slots=True)
 class Metrics:
-    """One reading. None means that the member or its host does not report a figure."""
+    """One reading. Each gauge has the name of its metric, and is None if the member or its host does not report it."""
 
     wal_syncs: Durations = Durations()
     backend_commits: Durations = Durations()
     round_trips: Mapping[str, RoundTrips] = field(default_factory=dict)
     """By the peer's ID in hexadecimal. etcd records a smoothed value every 30 seconds."""
-    started_at: float | None = None
-    has_leader: float | None = None
-    leader_changes: float | None = None
-    bytes_in_use: float | None = None
-    compact_revision: float | None = None
-    quota: float | None = None
-    resident_bytes: float | None = None
-    cpu_seconds: float | None = None
-    cpu_wait_seconds: float | None = None
+    started_at: Annotated[float | None, "process_start_time_seconds"] = None
+    has_leader: Annotated[float | None, "etcd_server_has_leader"] = None
+    leader_changes: Annotated[float | None, "etcd_server_leader_changes_seen_total"] = None
+    bytes_in_use: Annotated[float | None, "etcd_mvcc_db_total_size_in_use_in_bytes"] = None
+    compact_revision: Annotated[float | None, "etcd_debugging_mvcc_compact_revision"] = None
+    quota: Annotated[float | None, "etcd_server_quota_backend_bytes"] = None
+    resident_bytes: Annotated[float | None, "process_resident_memory_bytes"] = None
+    cpu_seconds: Annotated[float | None, "process_cpu_seconds_total"] = None
+    cpu_wait_seconds: Annotated[float | None, "host_cpu_wait_seconds"] = None
     """How long its threads were ready to run, but got no CPU."""
-    major_faults: float | None = None
-    waiting_threads: float | None = None
-    runnable_threads: float | None = None
-    cpu_limit: float | None = None
+    major_faults: Annotated[float | None, "host_major_faults"] = None
+    waiting_threads: Annotated[float | None, "host_threads_waiting_for_disk"] = None
+    runnable_threads: Annotated[float | None, "host_threads_runnable"] = None
+    cpu_limit: Annotated[float | None, "host_cpu_limit"] = None
     """In cores."""
-    memory_limit: float | None = None
+    memory_limit: Annotated[float | None, "host_memory_limit_bytes"] = None
     is_from_log: bool = False
     """The metrics could not be read, and `wal_syncs` has only the slow syncs that etcd has logged."""
 
@@ -121,6 +97,15 @@ class Metrics:
 
     def with_host_figures(self, newer: Metrics) -> Metrics:
         return replace(self, **{name: getattr(newer, name) for name in _HOST_GAUGES})
+
+
+_HINTS = get_type_hints(Metrics, include_extras=True)
+_GAUGES = {name: hint.__metadata__[0] for name, hint in _HINTS.items() if get_origin(hint) is Annotated}
+_HOST_GAUGES = {name: metric for name, metric in _GAUGES.items() if metric.startswith("host_")}
+"""remote/probes/process_load.sh adds these."""
+WANTED = (_WAL_SYNCS, _BACKEND_COMMITS, f"{_ROUND_TRIPS}_sum", f"{_ROUND_TRIPS}_count", *_GAUGES.values())
+"""The beginnings of the lines that are read."""
+WANTED_PATTERN = f"^({'|'.join(WANTED)})"
 
 
 def parse_metrics(text: str) -> Metrics | None:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 from dataclasses import dataclass, field
 
+from requorum.etcd.storage.backend import DbMember
 from requorum.etcd.storage.membership import quorum_of, voters_of
 
 AUTH_ERRORS = ("permission denied", "user name not found", "user name is empty", "authentication failed")
@@ -15,12 +16,8 @@ LEARNER_REFUSAL = "not supported for learner"
 
 
 @dataclass(frozen=True, slots=True)
-class Member:
-    id: int
-    name: str
-    peer_urls: tuple[str, ...]
-    client_urls: tuple[str, ...]
-    is_learner: bool
+class Member(DbMember):
+    """A member as the API lists it."""
 
     @property
     def hex_id(self) -> str:
@@ -74,6 +71,10 @@ class Status:
     """
     bytes_in_use: int = 0
     """The part of `db_bytes` that a defragmentation keeps; 0 before etcd 3.4."""
+
+    @property
+    def is_leader(self) -> bool:
+        return self.leader == self.member_id
 
 
 @dataclass(frozen=True, slots=True)

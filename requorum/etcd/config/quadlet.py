@@ -56,7 +56,8 @@ class Quadlet:
         yield "--name", given(default_name)
         for key, option in (("ContainerName", "--name"), ("WorkingDir", "--workdir"), ("Entrypoint", "--entrypoint")):
             yield from ((option, value) for value in self._values(self._all(key)))
-        yield from (("--env", word) for word in self._words(self._all("Environment")) if "=" in plain(word))
+        # A name without a value takes its value from the service's environment, as in Podman 5.6 and later.
+        yield from (("--env", word) for word in self._words(self._all("Environment")))
         yield from (("--env-file", self._absolute(word)) for word in self._words(self._all("EnvironmentFile")))
         yield from (("--secret", word) for word in self._words(self._all("Secret")))
         for word in self._words(self._all("Mount")):

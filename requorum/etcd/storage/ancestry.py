@@ -5,12 +5,12 @@ IDs cannot show that, because a cluster that is created again from the same conf
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable
 
 from requorum.etcd.bump import MARGIN
 from requorum.etcd.storage.backend import read_image
 from requorum.etcd.storage.bolt_reader import Image
-from requorum.etcd.storage.requests import Compact, Put, Request, Txn, possible_writes, read_request
+from requorum.etcd.storage.requests import Compact, Put, Txn, possible_writes, read_requests
 from requorum.etcd.storage.trace import Trace
 from requorum.etcd.storage.wal.log import Entry
 from requorum.etcd.storage.wal.stretch import Stretch
@@ -30,7 +30,7 @@ def is_produced_by(image: Image, stretch: Stretch) -> bool | None:
         return False
     if trace.has_match or stretch.needs_no_base:
         return True
-    requests = _requests(stretch.between(0, applied))
+    requests = read_requests(stretch.between(0, applied))
     has_puts = any(isinstance(write, Put) for request in requests for write in possible_writes(request))
     if stretch.first == 1 and applied > 0 and not has_puts:
         return True  # Nothing was put since the WAL began, so no match can be expected.
@@ -39,12 +39,12 @@ def is_produced_by(image: Image, stretch: Stretch) -> bool | None:
 
 def count_writes(entries: Iterable[Entry]) -> int:
     """Return how many entries may change a key. Raises DataError."""
-    return sum(any(possible_writes(request)) for request in _requests(entries))
+    return sum(any(possible_writes(request)) for request in read_requests(entries))
 
 
 def has_writes(entries: Iterable[Entry]) -> bool:
     """Return whether any entry may change a key. Raises DataError."""
-    return any(any(possible_writes(request)) for request in _requests(entries))
+    return any(any(possible_writes(request)) for request in read_requests(entries))
 
 
 def is_bumped(revision: int, expected: int) -> bool:
@@ -54,14 +54,10 @@ def is_bumped(revision: int, expected: int) -> bool:
 
 def has_bumped_request(entries: Iterable[Entry], expected: int) -> bool:
     """Return whether any request names a bumped revision. Raises DataError."""
-    for request in _requests(entries):
+    for request in read_requests(entries):
         named = [request.revision] if isinstance(request, Compact) else []
         if isinstance(request, Txn):  # tests for an equal create_revision or mod_revision
             named = [compare.number for compare in request.compares if compare.target in (1, 2) and not compare.result]
         if is_bumped(max(named, default=0), expected):
             return True
     return False
-
-
-def _requests(entries: Iterable[Entry]) -> Iterator[Request]:
-    return (read_request(entry.data) for entry in entries if not entry.type)

@@ -23,7 +23,7 @@ Value = TypeVar("Value")
 SMALL = (b"meta", b"members", b"members_removed", b"cluster", b"alarm", b"auth")
 """The buckets that are read completely. Each has only a few items."""
 _AUTH = (b"authUsers", b"authRoles")
-_COMPACTION_MARKS = (b"finishedCompactRev", b"scheduledCompactRev")
+COMPACTION_MARKS = (b"finishedCompactRev", b"scheduledCompactRev")
 
 ALARMS = {1: "NOSPACE", 2: "CORRUPT"}
 
@@ -93,7 +93,7 @@ def read_db() -> Generator[list[Range], list[bytes], Db]:
     items = {name: {key: value for _, key, value in contents.get(name, [])} for name in SMALL}
     meta = items[b"meta"]
     # An interrupted compaction counts too (mvcc/kvstore.go, restore).
-    compacted = max((revision_of(meta[name])[0] for name in _COMPACTION_MARKS if name in meta), default=0)
+    compacted = max((revision_of(meta[name])[0] for name in COMPACTION_MARKS if name in meta), default=0)
     newest = [key for _, key, _ in contents.get(b"key", [])]
     auth = None
     if items[b"auth"].get(b"authEnabled") == b"\x01":
@@ -129,7 +129,8 @@ def read_record(up_to: bytes) -> Generator[list[Range], list[bytes], Item | None
     [head] = yield [(0, HEAD)]
     reader = Reader(head)
     buckets = yield from find_remote_buckets(reader)
-    return (yield from reader.last_up_to(up_to, buckets[b"key"])) if b"key" in buckets else None
+    records = (yield from reader.leaf_up_to(up_to, buckets[b"key"])) if b"key" in buckets else []
+    return max(records, key=itemgetter(1), default=None)
 
 
 def read_records(revision: int, leaves: int = 2) -> Generator[list[Range], list[bytes], list[Item]]:
@@ -157,7 +158,7 @@ def locate_compaction_marks() -> Generator[list[Range], list[bytes], tuple[int, 
     """
     [head] = yield [(0, HEAD)]
     reader, offsets = Reader(head), []
-    for name in _COMPACTION_MARKS:
+    for name in COMPACTION_MARKS:
         if (mark := (yield from reader.locate(b"meta", name))) is None:
             return ()
         revision_of(mark[1])  # raises unless the value has the layout of a revision

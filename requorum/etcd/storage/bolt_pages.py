@@ -87,6 +87,19 @@ def encode_meta(meta: Meta) -> bytes:
     return (HEADER.pack(meta.txid % 2, META, 0, 0) + body).ljust(meta.page_size, b"\0")
 
 
+def encode_leaf(number: int, items: list[Item]) -> bytes:
+    """Return a leaf page without its padding. The items must be sorted, and fit into one page."""
+    table = []
+    contents = []
+    position = len(items) * LEAF_ITEM.size
+    for flags, key, value in items:
+        # bbolt counts the position of a key from that key's own entry in the table.
+        table.append(LEAF_ITEM.pack(flags, position, len(key), len(value)))
+        contents += [key, value]
+        position += len(key) + len(value) - LEAF_ITEM.size
+    return b"".join([HEADER.pack(number, LEAF, len(items), 0), *table, *contents])
+
+
 def _fnv64a(data: bytes) -> int:
     value = 0xCBF29CE484222325
     for byte in data:

@@ -54,10 +54,6 @@ class Reader:
             level = []
         return contents
 
-    def last_up_to(self, key: bytes, bucket: Bucket) -> Generator[list[Range], list[bytes], Item | None]:
-        """Read the last item of a bucket whose key is at most `key`; None if there is none."""
-        return max((yield from self.leaf_up_to(key, bucket)), key=lambda item: item[1], default=None)
-
     def leaf_up_to(self, key: bytes, bucket: Bucket) -> Generator[list[Range], list[bytes], list[Item]]:
         """Read the items up to `key` of the leaf in which it belongs."""
         leaf = yield from self._leaf_of(key, bucket)

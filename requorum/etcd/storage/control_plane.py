@@ -16,7 +16,7 @@ from dataclasses import dataclass
 from requorum.etcd.storage.errors import DataError
 from requorum.etcd.storage.protobuf import parse
 from requorum.etcd.storage.requests import V2, Auth, Operation, Put, Request, Txn, key_text, read_request
-from requorum.etcd.storage.wal.decode import Content, omitted_runs, release, used_bytes
+from requorum.etcd.storage.wal.decode import Content, release, used_bytes
 
 SHOWN = 3
 """The number of users' keys after which the search ends."""
@@ -101,7 +101,7 @@ def _managers(value: bytes) -> list[str]:
 
 
 def has_kubernetes_write(segment: Content) -> bool:
-    """Return whether one of the last requests in a segment, or the data of one entry, has a key that Kubernetes uses."""
+    """Return whether one of the last requests in a segment has a key that Kubernetes uses."""
     end = used_bytes(segment)
     for prefix in KUBERNETES_PREFIXES:
         at = max(2, end - TAIL_BYTES)
@@ -110,8 +110,3 @@ def has_kubernetes_write(segment: Content) -> bool:
                 return True
     release(segment)
     return False
-
-
-def is_searched_whole(segment: Content) -> bool:
-    """Return whether `has_kubernetes_write` sees every request in a segment."""
-    return used_bytes(segment) <= TAIL_BYTES and not omitted_runs(segment)

@@ -19,7 +19,7 @@ from dataclasses import dataclass, field, replace
 
 from requorum.etcd.storage.backend import Db, DbMember
 from requorum.etcd.storage.bootstrap import BootstrapDetector
-from requorum.etcd.storage.control_plane import UserWrites, has_kubernetes_write, is_searched_whole
+from requorum.etcd.storage.control_plane import UserWrites, has_kubernetes_write
 from requorum.etcd.storage.errors import ConcurrentWriteError, DataError
 from requorum.etcd.storage.membership import (
     bootstrap_entries,
@@ -80,6 +80,8 @@ class DataDir:
     """The uncommitted entries; None if the WAL or the database could not be read."""
     unread: bool = False
     """The data could not be fetched (a slow link, a hanging disk), so it is not known to be damaged or missing."""
+    may_be_disk_fault: bool = False
+    """It is unread because the read hung, or met a disk error."""
     raft: ConfState | None = None
     """The membership in the newest Raft snapshot. It is read only if the WAL does not reach back to the bootstrap."""
     last_start: int = 0
@@ -98,8 +100,6 @@ class DataDir:
     """A recent write has a key of Kubernetes."""
     renewed_at: int | None = None
     """See `Renewals.find_last`."""
-    has_older_writes: bool = False
-    """The store may have keys from writes that were not searched for `is_kubernetes`."""
     removal_index: int = 0
     """See `BootstrapDetector.removal_index`."""
     own_entries: frozenset[int] = frozenset()
@@ -476,7 +476,6 @@ def inspect_data(
     detector = scan.detector
     is_all_in_wal = _is_all_in_wal(log, readable_db)
     has_only_own_objects = scan.writes.has_own_objects and not scan.writes.keys
-    is_all_searched = is_all_in_wal and all(is_searched_whole(content) for _, content in segments)
     return DataDir(
         log=log,
         db=readable_db,
@@ -492,7 +491,6 @@ def inspect_data(
         may_switch_auth=_may_switch_auth(readable_db, unapplied),
         is_kubernetes=any(has_kubernetes_write(content) for _, content in segments),
         renewed_at=detector.renewals.find_last(log.last_term, log.commit) if log else None,
-        has_older_writes=not is_all_searched,
         removal_index=detector.removal_index,
         own_entries=frozenset(detector.own_entries),
         user_keys=scan.writes.keys,

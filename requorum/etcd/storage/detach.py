@@ -1,11 +1,16 @@
-"""Plan edits to a copy of a database: detach it from its cluster, or empty a bucket. bbolt has no checksums on these pages."""
+"""Plan edits to a copy of a database: detach it from its cluster, empty a bucket, or bump its revision.
+
+bbolt has checksums only on its meta pages.
+"""
 
 from __future__ import annotations
 
 from collections.abc import Generator
+from dataclasses import replace
 from typing import TypeAlias
 
-from requorum.etcd.storage.bolt_pages import HEAD, HEADER, LEAF, page
+from requorum.etcd.storage.backend import COMPACTION_MARKS, find_remote_buckets, read_db
+from requorum.etcd.storage.bolt_pages import BUCKET_HEADER, HEAD, HEADER, LEAF, encode_leaf, encode_meta, page
 from requorum.etcd.storage.bolt_reader import Range, Reader
 from requorum.etcd.storage.errors import DataError
 from requorum.etcd.versions import release_of
@@ -54,6 +59,36 @@ def plan_emptying(name: bytes) -> Plan:
     if len(header) < HEADER.size:
         raise DataError(f"expected the page of the {name.decode()} at byte {at}, found the end of the file")
     return [(at, _emptied(header))]
+
+
+def plan_bump(amount: int) -> Plan:
+    """Read the edits that record a compaction `amount` above the revision. etcd then starts at that revision.
+
+    This is only for a database without WAL entries to apply. One that was never compacted lacks the keys of that record,
+    so the bucket `meta` is rewritten.
+    """
+    db = yield from read_db()
+    [head] = yield [(0, HEAD)]
+    reader = Reader(head)
+    meta = reader.meta
+    bucket = (yield from find_remote_buckets(reader)).get(b"meta")
+    root_offset = yield from reader.locate_root(b"meta")
+    if bucket is None or root_offset is None:
+        raise DataError("expected the bucket meta, found none")
+    contents = yield from reader.items({b"meta": bucket})
+    mark = (db.revision + amount).to_bytes(8, "big") + b"_" + bytes(8)
+    values = {key: value for _, key, value in contents[b"meta"]} | dict.fromkeys(COMPACTION_MARKS, mark)
+    number = bucket.root or meta.pages
+    leaf = encode_leaf(number, [(0, key, values[key]) for key in sorted(values)])
+    if len(leaf) > meta.page_size:
+        raise DataError(f"expected the bucket meta to fit into one page, found {len(leaf)} bytes")
+    edits = [(number * meta.page_size, leaf.ljust(meta.page_size, b"\0"))]
+    if bucket.inline:
+        # There is no room in the parent's page, so the bucket moves to a new page at the end of the file.
+        edits.append((root_offset - BUCKET_HEADER, number.to_bytes(8, "little")))
+        for txid in (meta.txid + 1, meta.txid + 2):
+            edits.append((txid % 2 * meta.page_size, encode_meta(replace(meta, pages=number + 1, txid=txid))))
+    return edits
 
 
 def _emptied(header: bytes) -> bytes:

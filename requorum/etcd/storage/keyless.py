@@ -1,7 +1,7 @@
 """Compare the data that etcd changes without raising the revision: users, roles and leases.
 
-Invariant: equal revisions do not show that two copies have the same data. Code that compares two copies by their
-revisions must also call `find_lacking`.
+Invariant: equal revisions do not show that two copies have the same data. `survival.records.Contents` therefore
+compares these too.
 
 Users and roles have a revision of their own, which a restore keeps. Leases have none, and end by themselves, so a
 difference in them counts only against a copy that is known to be the earlier one.
@@ -43,6 +43,11 @@ class Keyless:
     """The revision of the database."""
     later_writes: int = 0
     """How many of the entries that it includes beyond the database may raise the revision."""
+
+    @property
+    def is_empty(self) -> bool:
+        """Whether there is no user, role or lease."""
+        return not (self.auth.users or self.auth.roles or self.leases)
 
     def after(self, stretches: Iterable[Stretch]) -> Keyless:
         """Return the state after those entries of a WAL that follow it without a gap. Raises DataError."""

@@ -7,6 +7,7 @@ from dataclasses import dataclass, field
 
 from requorum.common import invocation
 from requorum.common.problems import Problem
+from requorum.common.text import name_some
 from requorum.etcd.storage.kubernetes_objects import Owner, is_terminating, possible_containers, read_object
 from requorum.etcd.storage.kubernetes_order import CLAIMS, ROOTS, SERVICES, OwnerGraph, split_key
 from requorum.etcd.storage.requests import key_text
@@ -37,12 +38,16 @@ def is_needed(key: bytes, namespaces: Collection[str]) -> bool:
 
 
 def select_namespace(
-    name: str, old: Mapping[bytes, bytes], now: Mapping[bytes, bytes], prefixes: tuple[bytes, ...] = ()
+    name: str,
+    old: Mapping[bytes, bytes],
+    now: Mapping[bytes, bytes],
+    prefixes: tuple[bytes, ...] = (),
+    keys: Collection[bytes] = (),
 ) -> Selection:
     """Return what to write, given the old and the present values of at least the keys that `is_needed` accepts.
 
-    The selection is empty if the namespace is not among the old keys. Old keys with one of the `prefixes` are written
-    too, so owners, definitions and volumes among them count as present.
+    The selection is empty if the namespace is not among the old keys. The `keys`, and old keys with one of the
+    `prefixes`, are written too, so owners, definitions and volumes among them count as present.
     """
     wanted = name.encode(errors="surrogateescape")
     own = next((key for root in ROOTS if (key := b"%bnamespaces/%b" % (root, wanted)) in old), None)
@@ -57,9 +62,8 @@ def select_namespace(
         command = invocation.history_command(key_text(own))
         remedy = f"Use a revision or a backup from before its deletion began. This prints that revision:\n  {command}"
         return Selection(refusals=(Problem("namespace-was-terminating", "", summary, remedy),))
-    returning = {
-        key: old[key] for key in old if key.startswith(prefixes) and key != own and not split_key(key).namespace
-    }
+    requested = (key for key in old if key.startswith(prefixes) or key in keys)
+    returning = {key: old[key] for key in requested if key != own and not split_key(key).namespace}
     return _Namespace(own, old, {**returning, **now}).select()
 
 
@@ -93,9 +97,7 @@ class _Namespace:
                 f"The owner of {key_text(self._own)} is gone or has a new UID, so Kubernetes would delete the namespace "
                 f"again. It belonged to {_listed(filter(None, self._owners[self._own]))}."
             )
-            remedy = (
-                "Bring the owner back with `--undelete KEY`, or create the namespace. Then run the same command again."
-            )
+            remedy = "Bring the owner back with `--undelete-key KEY`, or create the namespace. Then run the same command again."
             return Selection(refusals=(Problem("namespace-owner-gone", "", summary, remedy),))
         keys = tuple(key for key in order if key not in self._left_out)
         return Selection(keys, self._left_out, tuple(self._warnings([key for key in keys if key not in self._now])))
@@ -157,7 +159,7 @@ class _Namespace:
         }
         if gone := sorted(key for key in definitions if key not in self._now or is_terminating(self._now[key])):
             summary = f"The API does not serve custom resources whose definition was deleted: {_listed(gone)}."
-            remedy = "Install each definition again, or bring it back with `--undelete KEY`."
+            remedy = "Install each definition again, or bring it back with `--undelete-key KEY`."
             yield Problem("namespace-definition-gone", "", summary, remedy)
         if unread := [key for key in dict.fromkeys((self._own, *written)) if self._objects[key] is None]:
             summary = (
@@ -168,6 +170,5 @@ class _Namespace:
             yield Problem("namespace-encrypted", "", summary, remedy)
 
 
-def _listed(keys: Iterable[bytes], shown: int = 3) -> str:
-    names = list(map(key_text, keys))
-    return ", ".join(names[:shown]) + (f" and {len(names) - shown} more" if len(names) > shown else "")
+def _listed(keys: Iterable[bytes]) -> str:
+    return name_some(list(map(key_text, keys)), 3)

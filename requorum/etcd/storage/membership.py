@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence, Set
 from dataclasses import replace
-from typing import Protocol, TypeVar
+from typing import TypeVar
 
 from requorum.etcd.storage.backend import Db, DbMember
 from requorum.etcd.storage.raft_snapshot import ConfState
@@ -21,24 +21,14 @@ MAX_LEARNERS = 1
 _ADDS = ("add", "add-learner")
 
 
-class _Listed(Protocol):
-    """A member, as etcd's API or its files list it."""
-
-    @property
-    def id(self) -> int: ...
-
-    @property
-    def is_learner(self) -> bool: ...
-
-
-_Member = TypeVar("_Member", bound=_Listed)
+_Member = TypeVar("_Member", bound=DbMember)
 
 
 def voters_of(members: Iterable[_Member]) -> tuple[_Member, ...]:
     return tuple(member for member in members if not member.is_learner)
 
 
-def voter_ids_of(members: Iterable[_Listed]) -> set[int]:
+def voter_ids_of(members: Iterable[DbMember]) -> set[int]:
     return {member.id for member in voters_of(members)}
 
 

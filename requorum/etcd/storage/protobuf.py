@@ -62,6 +62,17 @@ def encode(*values: int | bytes) -> bytes:
     return b"".join(encode_field(tag, value) for tag, value in enumerate(values, 1))
 
 
+def encode_key_value(key: bytes, created: int, revision: int, version: int, value: bytes, lease: int) -> bytes:
+    """Encode an mvccpb.KeyValue. Like etcd, leave out an empty value and the lease 0."""
+    encoded = encode(key, created, revision, version)
+    if value:
+        encoded += encode_field(5, value)
+    if lease:
+        # A lease ID can be negative, and protobuf encodes that as an unsigned number.
+        encoded += encode_field(6, lease % (1 << 64))
+    return encoded
+
+
 def signed(value: int) -> int:
     """Interpret a varint as a signed 64-bit number. Clients may choose negative lease IDs, for example."""
     return value - (1 << 64) if value >> 63 else value

@@ -5,7 +5,7 @@ Source: etcdserverpb/raft_internal.proto and rpc.proto. A v2 entry is a plain et
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field
 from typing import TypeAlias
 
@@ -13,6 +13,7 @@ from requorum.etcd.storage.auth_store import name_in
 from requorum.etcd.storage.bootstrap import V2_METHODS
 from requorum.etcd.storage.errors import DataError
 from requorum.etcd.storage.protobuf import Message, parse, signed
+from requorum.etcd.storage.wal.log import Entry
 
 
 @dataclass(frozen=True, slots=True)
@@ -188,6 +189,11 @@ def read_request(data: bytes) -> Request:
         if number in _OTHER:
             return Other(_OTHER[number])
     raise DataError(f"expected a request that etcd 3.2 to 3.7 writes, found the fields {sorted(fields)}")
+
+
+def read_requests(entries: Iterable[Entry]) -> Iterator[Request]:
+    """Decode the entries that are not membership changes. Raises DataError."""
+    return (read_request(entry.data) for entry in entries if not entry.type)
 
 
 def read_sender(data: bytes) -> Sender:

@@ -106,8 +106,8 @@ class RecordCheck:
                 if modified == encoded and (rest == size or _is_lease(record, min(rest, size))):
                     key, version = record[2:end], numbers[stored]
             if is_deletion or not version:
-                if not record and main <= compacted:
-                    continue  # A bump leaves an empty record.
+                if not record and main <= compacted + 1:
+                    continue  # A bump leaves an empty record, at its compaction or right after it.
                 key, version = _parse_record(record, main, is_deletion=is_deletion)
             earlier = newest.get(key, -1)
             if earlier > _SLOT_MASK:

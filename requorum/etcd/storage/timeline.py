@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from array import array
 from collections import Counter
-from collections.abc import Callable, Iterable, Iterator, MutableMapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, MutableMapping, Sequence
 from dataclasses import dataclass, field
 
 from requorum.common import progress
@@ -70,6 +70,8 @@ class Timeline:
     key_counts: Sequence[int] = field(repr=False)
     deletions: tuple[Deletion, ...] = field(repr=False)
     terminations: tuple[Termination, ...] = field(repr=False)
+    last_keys: Mapping[bytes, Key] = field(default_factory=dict, repr=False, compare=False)
+    """The keys that exist at the last revision."""
 
     @property
     def last_revision(self) -> int:
@@ -85,6 +87,10 @@ class Timeline:
 
     def keys_at(self, revision: int) -> int:
         return self.key_counts[self._position(revision)]
+
+    def list_remaining(self, prefix: bytes, revision: int) -> list[bytes]:
+        """Return the keys with a prefix that existed at a revision, and have not been deleted since."""
+        return [key for key in self.last_keys if key.startswith(prefix) and self.last_keys[key].created <= revision]
 
     def _position(self, revision: int) -> int:
         if revision not in self:
@@ -123,7 +129,7 @@ def read_timeline(
                 indexes.append(entry.index)
             task.advance(1)
     events = tuple(store.deletions), tuple(store.terminations)
-    return Timeline(store.first_revision, empty.revision, indexes, store.key_counts, *events)
+    return Timeline(store.first_revision, empty.revision, indexes, store.key_counts, *events, store.keys)
 
 
 def _compared_keys(entries: Iterable[Entry]) -> tuple[Callable[[bytes], bool], int]:
@@ -138,13 +144,11 @@ def _compared_keys(entries: Iterable[Entry]) -> tuple[Callable[[bytes], bool], i
                 compared.update(() if entry.type else compared_ranges([read_request(entry.data)]))
             except DataError as error:
                 raise DataError(f"WAL entry {entry.index}: {error}") from None
-    keys, ranges = (
-        {key_range.key for key_range in compared if not key_range.end},
-        [key_range for key_range in compared if key_range.end],
-    )
-    return (
-        lambda key: key in keys or any(key in key_range for key_range in ranges)
-    ) if ranges else keys.__contains__, count
+    keys = {key_range.key for key_range in compared if not key_range.end}
+    ranges = [key_range for key_range in compared if key_range.end]
+    if not ranges:
+        return keys.__contains__, count
+    return lambda key: key in keys or any(key in key_range for key_range in ranges), count
 
 
 @dataclass

@@ -115,13 +115,17 @@ class Trace:
                     is_plausible = False
                     break
                 self._note(request)
-        if is_plausible and changes:
-            # Revisions are left over. That is only right if they are older than the WAL.
-            is_plausible = not self._stretch.needs_no_base and not self._is_covered(changes, traced_index)
-        if is_plausible:
+        if is_plausible and not changes:
             return True
         # A forced start discards the entries above the commit index, even if the database has applied them.
-        return any(change.forced and index < change.index <= traced_index for change in self._stretch.changes)
+        # That excuses only a revision from before it, which the later entries do not cover.
+        for change in reversed(self._stretch.changes):
+            if change.forced and index < change.index <= traced_index:
+                return not changes or not self._is_covered(changes, change.index, traced_index)
+        if not is_plausible or self._stretch.needs_no_base:
+            return False
+        # Revisions are left over. That is only right if they are older than the WAL.
+        return not self._is_covered(changes, 0, traced_index)
 
     def _try_skip(self, data: bytes, index: int, revision: int, changes: list[_Change], *, is_match: bool) -> bool:
         """Handle a usual request without decoding it, and return whether that was possible."""
@@ -204,8 +208,8 @@ class Trace:
         has_deletion = any(isinstance(write, Delete) for write in possible_writes(request))
         return has_deletion or any(key in key_range for key_range in self._ranges)
 
-    def _is_covered(self, unexplained: list[_Change], before: int) -> bool:
-        """Return whether the entries cover a revision that none of them explains.
+    def _is_covered(self, unexplained: list[_Change], first: int, before: int) -> bool:
+        """Return whether the entries in this range cover a revision that none of them explains.
 
         They do if they wrote several older revisions. One is enough if an entry after it differs from the unexplained
         revision only in the bytes of a value. None is needed if those bytes have turned into zeros.
@@ -214,7 +218,7 @@ class Trace:
         _, changes = next(older, _NO_REVISION)
         witnesses: set[bytes] = set()
         has_similar = False
-        for data in self._stretch.between(0, before - 1).requests_backwards():
+        for data in self._stretch.between(first, before - 1).requests_backwards():
             for stored, written in _find_similar(data, unexplained):
                 if _ZEROS in stored and _ZEROS not in written:
                     return True

@@ -9,7 +9,9 @@ from collections import Counter
 from collections.abc import Iterable
 from dataclasses import dataclass
 
+from requorum.common.text import name_some
 from requorum.etcd.storage.errors import DataError
+from requorum.etcd.storage.key_order import prefix_end
 from requorum.etcd.storage.requests import (
     V2,
     Auth,
@@ -81,7 +83,7 @@ class Tail:
         entries = "WAL entry" if self.count == 1 else "WAL entries"
         text = f"{self.count} {entries} ({which}): " + ", ".join(f"{n} × {kind}" for kind, n in self.kinds)
         if self.keys:
-            text += f"; keys: {', '.join(self.keys)}" + (f" and {self.more} more" if self.more else "")
+            text += f"; keys: {name_some(self.keys, total=len(self.keys) + self.more)}"
         if self.changes:
             text += "; membership changes: " + ", ".join(f"{c.kind} {c.name or f'{c.node_id:x}'}" for c in self.changes)
         return text
@@ -136,7 +138,7 @@ def _written_keys(request: Request | Operation) -> Iterable[str]:
     elif isinstance(request, Delete):
         if not request.end:
             yield key_text(request.key)
-        elif request.end == _prefix_end(request.key):
+        elif request.end == (prefix_end(request.key) or NO_END):
             yield f"{key_text(request.key)}*"
         else:
             yield f"{key_text(request.key)} to {key_text(request.end) if request.end != NO_END else 'the last key'}"
@@ -145,7 +147,3 @@ def _written_keys(request: Request | Operation) -> Iterable[str]:
             yield from _written_keys(operation)
     elif isinstance(request, V2) and not request.path.startswith("/0/"):
         yield f"{request.path} (v2)"
-
-
-def _prefix_end(key: bytes) -> bytes:
-    return key[:-1] + bytes([key[-1] + 1]) if key and key[-1] < 0xFF else NO_END

@@ -10,6 +10,8 @@ import json
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 
+from requorum.common.text import abridge
+
 READ2 = r"""
 read2() {  # prints the index, all keys, and the index again; needs `ctl2`
   local first keys last
@@ -173,8 +175,7 @@ def diff_nodes(held: V2Keys, expected: V2Keys) -> list[str]:
 
 def first_differences(differences: list[str]) -> list[str]:
     """Return the first few differences, followed by the number of the others."""
-    more = len(differences) - SHOWN
-    return differences[:SHOWN] + ([f"and {more} more"] if more > 0 else [])
+    return abridge(differences, SHOWN)
 
 
 def _describe_node(node: Node) -> str:

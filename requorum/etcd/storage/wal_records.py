@@ -14,9 +14,9 @@ from requorum.etcd.storage.bolt_reader import Image
 from requorum.etcd.storage.expected_state import empty_keyspace, load_keys, read_users_and_roles
 from requorum.etcd.storage.mvcc import VALUE, Key, KeyRange, Keyspace
 from requorum.etcd.storage.permissions import Gate
-from requorum.etcd.storage.protobuf import encode, encode_field
+from requorum.etcd.storage.protobuf import encode_key_value
 from requorum.etcd.storage.replayed import flattened
-from requorum.etcd.storage.requests import Delete, Put, Revoke, Txn, read_request
+from requorum.etcd.storage.requests import Delete, Put, Revoke, Txn, read_requests
 from requorum.etcd.storage.wal.log import Entry
 from requorum.etcd.versions import Capabilities
 
@@ -77,7 +77,7 @@ class RecordingKeyspace(Keyspace):
     def _note_names(self, entries: Iterable[Entry]) -> bool:
         """Note the keys, values and leases on which the entries depend. Return whether there are any."""
         valued = _KeySet()
-        for operation in flattened(read_request(entry.data) for entry in entries if not entry.type):
+        for operation in flattened(read_requests(entries)):
             if isinstance(operation, Put | Revoke) and operation.lease:
                 self._named_leases.add(operation.lease)
             if isinstance(operation, Put):
@@ -101,7 +101,7 @@ class RecordingKeyspace(Keyspace):
     def _put(self, put: Put) -> None:
         super()._put(put)
         key, value = self.keys[put.key], self.values[put.key] if put.keeps_value else put.value
-        record = encode(put.key, key.created, key.changed, key.version, value) + encode_field(6, key.lease % (1 << 64))
+        record = encode_key_value(put.key, key.created, key.changed, key.version, value, key.lease)
         self._records.append((self.revision, put.key, record))
 
     def _drop(self, keys: list[bytes]) -> None:

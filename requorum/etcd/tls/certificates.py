@@ -123,6 +123,10 @@ class Certificates:
     """The kinds whose files have changed since etcd started, and with which a TLS connection to it fails."""
     is_unread: bool = False
     """The files could not be inspected, so nothing is known to be wrong with them."""
+    nearby_certificates: tuple[CertificateFile, ...] = ()
+    """The files with certificates in the same directories. They are read only if the named files do not fit."""
+    nearby_keys: tuple[CertificateFile, ...] = ()
+    """The same for private keys."""
 
     def file(self, setting: str) -> CertificateFile | None:
         return next((file for file in self.files if file.setting == setting), None)
@@ -159,7 +163,8 @@ class Certificates:
                 problems += self._check_pair(host, pair, urls, now)
         for pair in outgoing:
             if pair.urls_in(conf):
-                problems += self._check_outgoing(host, pair, now)
+                faults = self._check_pair(host, pair, (), now)
+                problems += [replace(problem, remedy=_RENEW_OUTGOING) for problem in faults]
         if problems:
             return problems  # The check below would report the same fault again, with the wrong remedy.
         if replaced_kinds:
@@ -185,21 +190,9 @@ class Certificates:
 
     def _separate_outgoing_pairs(self) -> list[Pair]:
         """Return those of `OUTGOING` that are set, and are not just the server or peer certificate again."""
-        own = set()
-        for pair in PAIRS.values():
-            file = self.file(pair.cert)
-            if file:
-                own.add(self.resolve(file.path))
-        pairs = []
-        for pair in OUTGOING.values():
-            file = self.file(pair.cert)
-            if file and self.resolve(file.path) not in own:
-                pairs.append(pair)
-        return pairs
-
-    def _check_outgoing(self, host: str, pair: Pair, now: datetime) -> list[Problem]:
-        problems = self._check_pair(host, pair, (), now)
-        return [replace(problem, remedy=_RENEW_OUTGOING) for problem in problems]
+        paths = {file.setting: self.resolve(file.path) for file in self.files}
+        own = {paths.get(pair.cert) for pair in PAIRS.values()}
+        return [pair for pair in OUTGOING.values() if pair.cert in paths and paths[pair.cert] not in own]
 
     @property
     def needs_server_certificate(self) -> bool:

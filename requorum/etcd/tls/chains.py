@@ -17,6 +17,14 @@ def is_root(authority: x509.Certificate) -> bool:
     return authority.subject == authority.issuer
 
 
+def is_authority(certificate: x509.Certificate) -> bool:
+    """Return whether a certificate is a CA's. An old root has no extension that says so."""
+    try:
+        return certificate.extensions.get_extension_for_class(x509.BasicConstraints).value.ca
+    except x509.ExtensionNotFound:
+        return is_root(certificate)
+
+
 def is_same_authority(first: x509.Certificate, second: x509.Certificate) -> bool:
     """Return whether two certificates have the same name and key, as those of a renewed CA do."""
     return first.subject == second.subject and public_pem(first) == public_pem(second)

@@ -10,6 +10,7 @@ from cryptography import x509
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
 from requorum.common import bundle
+from requorum.common.text import name_some
 from requorum.etcd.tls.certificates import PAIRS, Certificates, missing_usages, trusted_by
 from requorum.etcd.tls.clocks import Clock
 
@@ -49,9 +50,7 @@ def describe_expired_clients(
     expired = [path for path, leaf in leaves.items() if _is_expired_client(leaf, own, now)]
     if not expired:
         return []
-    named = ", ".join(sorted(expired)[:_NAMED_FILES])
-    if len(expired) > _NAMED_FILES:
-        named += f" and {len(expired) - _NAMED_FILES} more"
+    named = name_some(sorted(expired), _NAMED_FILES)
     return [
         f"On {member}, renew these expired client certificates if they are still in use: {named}. "
         f"See {bundle.shown('docs/guides/certificates.md')}."

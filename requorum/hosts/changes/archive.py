@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import gzip
-import hashlib
 import io
 import queue
 import re
@@ -14,9 +13,8 @@ import zlib
 from pathlib import Path, PurePosixPath
 from typing import IO, BinaryIO, cast
 
+from requorum.common.files import Digest, sha256_of, start_writing_out
 from requorum.common.parsing.backup_names import SUMS
-from requorum.offline.backups.format import sha256_of
-from requorum.remote.atomic_file import start_writing_out
 
 _BLOCK = 4 << 20
 _WAITING_BLOCKS = 3
@@ -92,7 +90,8 @@ class ArchiveWriter:
         """A stream that is not compressed is stored in the gzip format as it is, which costs next to nothing."""
         self._file, self._is_compressed = file, is_compressed
         self._framing = None if is_compressed else _StoredGzip()
-        self._hash, self._blocks = hashlib.sha256(), _Blocks()
+        self._digest = Digest(file.write)
+        self._blocks = _Blocks()
         self._unflushed = 0
         self._fault = "could not be verified"
         self._thread = threading.Thread(target=self._verify, name="requorum-archive", daemon=True)
@@ -111,8 +110,7 @@ class ArchiveWriter:
             self._store(self._framing.compress(data) if self._framing else data)
 
     def _store(self, data: bytes) -> None:
-        self._file.write(data)
-        self._hash.update(data)
+        self._digest.write(data)
         self._unflushed += len(data)
         if self._unflushed >= _WRITE_OUT_BYTES:
             self._unflushed = 0
@@ -129,7 +127,7 @@ class ArchiveWriter:
         """Write the end of the file, and return its SHA-256. Raises OSError."""
         if self._framing:
             self._store(self._framing.flush())
-        return self._hash.hexdigest()
+        return self._digest.sha256
 
 
 def find_fault(archive: Path, sums: str | None = None) -> str:

@@ -8,7 +8,7 @@ from typing import Protocol, runtime_checkable
 from requorum.common.parsing.backup_names import SUMS
 from requorum.common.progress import seconds_for
 from requorum.common.shell import assign, call, shell_script
-from requorum.hosts.changes.base import BACKUP_GLOB, ScriptChange, define, quote
+from requorum.hosts.changes.base import BACKUP_GLOB, ScriptChange, quote
 from requorum.hosts.changes.sandbox import STOP
 from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.launchers.facts.config_files import location
@@ -36,23 +36,18 @@ DIGEST = """digest() {  # prints the SHA-256 of its input; openssl is several ti
 """Defines the shell function `digest`, which needs `set -o pipefail`."""
 
 STAMP = shell_script("hosts/changes/stamp.sh")
-"""Defines the shell functions `stamp` and `is_settled`."""
+"""Defines the shell functions `stamp`, `is_settled` and `print_record_of`."""
 
 _STATUS = STAMP + shell_script("hosts/changes/snapshot_status.sh")
-"""Defines the shell functions `stamp`, `snapshot_status` and `status_record`, which need `tool`."""
+"""Defines those of `STAMP`, and `snapshot_status` and `status_record`, which need `tool`."""
 
 LOG_LINES = 20_000
 
 
-def _status_scratch(backup: str) -> str:
-    """Return the spare directory for `snapshot_status`. It is named like a partial copy, so that a leftover is removed too."""
-    parent, _, name = backup.rpartition("/")
-    return f"{parent}/etcd-status-{name}.part"
-
-
-def _prelude(backup: str) -> str:
-    """Return the shell functions and variables with which a copy or a snapshot is hashed and checked."""
-    return DIGEST + _STATUS + assign(sums_name=SUMS, status_name=STATUS, status_spare_dir=_status_scratch(backup))
+def _load(*scripts: str) -> str:
+    """Return these scripts, after the functions and the file names that they need."""
+    names = assign(database_name=_DATABASE, sums_name=SUMS, status_name=STATUS, key_hash_name=KEYS_HASH)
+    return names + SET_SYNC_PROGRAM + DIGEST + _STATUS + "".join(map(shell_script, scripts))
 
 
 @dataclass(frozen=True)
@@ -84,30 +79,13 @@ class CopyTree(ScriptChange):
         return f"[ -f {quote(self.to)}/{SUMS} ]"
 
     def act(self) -> str:
-        script = _prelude(self.to) + SET_SYNC_PROGRAM
-        script += shell_script("hosts/changes/copy_files.sh") + shell_script("hosts/changes/copy_tree.sh")
-        if self.saves_hash:
-            script += shell_script("hosts/changes/copy_key_hash.sh")
-            script += assign(key_hash_file=f"{self._part}/{KEYS_HASH}", key_hash_seconds=2 + self.size // _HASH_RATE)
-        script += assign(
-            copy_source=self.source,
-            copy_part=self._part,
-            copy_leave_out=self.leave_out,
-            copy_size=self.size,
-            copy_saves_status=self.saves_status,
-            copy_saves_hash=self.saves_hash,
-            database_name=_DATABASE,
-        )
-        return script + self._define_fill() + call("copy_tree", self.to)
+        return self._copy_tree("copy_until_equal")
 
-    @property
-    def _part(self) -> str:
-        """The name of the copy while it is incomplete."""
-        return f"{self.to}.part"
-
-    def _define_fill(self) -> str:
-        """Return the shell function `fill_copy`, which creates and fills the incomplete copy."""
-        return define("fill_copy", "copy_until_equal")
+    def _copy_tree(self, fill: str) -> str:
+        """Return the script that makes the copy, given the shell command that fills it."""
+        hash_seconds = 2 + self.size // _HASH_RATE if self.saves_hash else ""
+        command = call("copy_tree", self.source, self.to, self.leave_out, self.size, self.saves_status, hash_seconds)
+        return _load("hosts/changes/copy_files.sh", "hosts/changes/copy_tree.sh") + f"{command} {fill}"
 
     @property
     def seconds(self) -> float:
@@ -131,15 +109,11 @@ class CopyConfiguration(CopyTree):
         files = " ".join(map(quote, (*self.required, *self.optional)))
         return f"cp -aL --parents {files} {quote(self.to)}/{OTHER_FILES}/\n{super().describe()}    (if it exists)"
 
-    def _define_fill(self) -> str:
-        commands = ["copy_directory_if_present"]
-        commands += [f"add_required_file {quote(path)} {location(path)}" for path in self.required]
-        commands += [f"add_optional_file {quote(path)} {location(path)}" for path in self.optional]
-        return (
-            shell_script("hosts/changes/copy_configuration.sh")
-            + assign(other_files_dir=f"{self._part}/{OTHER_FILES}")
-            + define("fill_copy", " &&\n".join(commands))
-        )
+    def act(self) -> str:
+        fill = [call("fill_configuration_copy", self.source, f"{self.to}.part/{OTHER_FILES}")]
+        for need, paths in (("required", self.required), ("optional", self.optional)):
+            fill += [f"{need} {quote(path)} {location(path)}" for path in paths]
+        return shell_script("hosts/changes/copy_configuration.sh") + self._copy_tree(" ".join(fill))
 
 
 @dataclass(frozen=True)
@@ -188,21 +162,12 @@ class SaveSnapshot(ScriptChange):
         return f"[ -f {quote(self.to)}/{SUMS} ]"
 
     def act(self) -> str:
-        return (
-            _prelude(self.to)
-            + shell_script("hosts/changes/save_snapshot.sh")
-            + assign(snapshot_saves_status=self.saves_status)
-            + define("write_snapshot", self._saved())
-            + call("save_snapshot_in", self.to, self.size, *self._other_files())
-        )
+        return self._save_with(call("save_snapshot_by_etcdctl", round(self.seconds)))
 
-    def _saved(self) -> str:
-        """Return the shell command that writes snapshot.db."""
-        return f"PATIENCE={seconds_for(self.size, base=600):.0f}s ctl snapshot save snapshot.db"
-
-    def _other_files(self) -> tuple[str, ...]:
-        """Return the names of the files that may be written next to the snapshot."""
-        return (STATUS,)
+    def _save_with(self, writer: str, note_name: str = "") -> str:
+        """Return the script that saves the snapshot, given the shell command that writes it and may leave a note."""
+        command = call("save_snapshot_in", self.to, self.size, self.saves_status, note_name)
+        return _load("hosts/changes/save_snapshot.sh") + f"{command} {writer}"
 
     @property
     def seconds(self) -> float:
@@ -227,9 +192,7 @@ def snapshot_status(path: str) -> str:
     backup = path.removesuffix(f"/{_DATABASE}") if path.endswith(_DATABASE) else path.rpartition("/")[0]
     return f"""#: read the status of the snapshot
 {TOOL}{_STATUS}
-file={quote(path)}
-{{ read -r saved && [ "$saved" = "$(stamp "$file")" ] && cat; }} 2>/dev/null < {quote(backup)}/{STATUS} ||
-  snapshot_status "$file" {quote(_status_scratch(backup))}"""
+{call("print_record_of", path, f"{backup}/{STATUS}")} || {call("snapshot_status", path, backup)}"""
 
 
 def saved_hash(database: str) -> str:
@@ -237,7 +200,7 @@ def saved_hash(database: str) -> str:
     backup = database.removesuffix(f"/{_DATABASE}")
     return f"""#: read the hash that was saved with the copy
 {STAMP}
-{{ read -r saved && [ "$saved" = "$(stamp {quote(database)})" ] && cat; }} 2>/dev/null < {quote(backup)}/{KEYS_HASH}"""
+{call("print_record_of", database, f"{backup}/{KEYS_HASH}")}"""
 
 
 @dataclass(frozen=True)
@@ -277,17 +240,12 @@ class SnapshotProvider(Protocol):
         """Return the change that removes what an interrupted `save_snapshot` has left behind."""
 
 
-def snapshot_change(facts: HostFacts, directory: str) -> Change:
-    provider = _provider(facts)
-    return provider.save_snapshot(facts, directory) if provider else SaveSnapshot(facts.name, directory)
-
-
 def snapshot_cleanup(facts: HostFacts) -> list[Change]:
     """Return the changes that remove what an interrupted snapshot may have left outside the backup directory."""
-    provider = _provider(facts)
+    provider = snapshot_provider(facts)
     return [provider.remove_partial_snapshot(facts)] if provider else []
 
 
-def _provider(facts: HostFacts) -> SnapshotProvider | None:
+def snapshot_provider(facts: HostFacts) -> SnapshotProvider | None:
     providers = (client for client in facts.clients.values() if isinstance(client, SnapshotProvider))
     return next((provider for provider in providers if provider.saves_snapshots(facts)), None)

@@ -1,36 +1,34 @@
 # shellcheck shell=bash
 # Copy the files of a directory, compare them with the originals, and hash them.
 #
-# These are the parts of copy_tree.sh that do not depend on each other. They need pipefail.
+# The functions need pipefail. Their argument `leave_out` is a glob for the top-level entries that
+# are not copied. The fence is left out too.
 
-# The original directory, and the name of the copy while it is incomplete.
-: "${copy_source=}" "${copy_part=}"
-# A glob for the top-level entries that are not copied. The fence is left out too.
-: "${copy_leave_out=}" "${etcd_fence=}"
-# The name of the file of checksums.
-: "${sums_name=}"
+: "${etcd_fence=}" "${sums_name=}"
 
 # Errors go to the standard output, where the caller looks for a full disk.
 copy_files() {
+    local source=$1 copy=$2 leave_out=$3
     (
-        cd "$copy_source" || exit
+        cd "$source" || exit
         find . -mindepth 1 -maxdepth 1 \
-            ! -name "$copy_leave_out" ! -name "${etcd_fence##*/}" -print0 |
-            xargs -0 -r cp -a --reflink=auto --sparse=always -t "$copy_part"
-    ) && resolve_links
+            ! -name "$leave_out" ! -name "${etcd_fence##*/}" -print0 |
+            xargs -0 -r cp -a --reflink=auto --sparse=always -t "$copy"
+    ) && resolve_links "$source" "$copy"
 } 2>&1
 
 # Replace each symlink that leaves the tree by a copy of its target.
 resolve_links() {
+    local source=$1 copy=$2
     local root copy_root link has_copied
-    root=$(readlink -f "$copy_source") || return 1
-    copy_root=$(readlink -f "$copy_part") || return 1
+    root=$(readlink -f "$source") || return 1
+    copy_root=$(readlink -f "$copy") || return 1
     # A copied target may contain such symlinks too.
     for _ in 1 2 3 4; do
         has_copied=''
         while IFS= read -r -d '' link; do
             resolve_link "$link" "$root" "$copy_root" || return 1
-        done < <(cd "$copy_part" && find . -type l -print0)
+        done < <(cd "$copy" && find . -type l -print0)
         [ -n "$has_copied" ] || break
     done
 }
@@ -49,7 +47,7 @@ resolve_link() {
     if [[ -f $target && $target == "$root"/* && $(readlink "$original") == /* ]]; then
         copied_target=$copy_root${target#"$root"}
         if [ -f "$copied_target" ]; then
-            ln -sfrT "$copied_target" "$copy_part/$link" || return 1
+            ln -sfrT "$copied_target" "$copy_root/$link" || return 1
         fi
     fi
     # A target within the tree is copied with the tree.
@@ -58,19 +56,19 @@ resolve_link() {
     [[ $(readlink -f "$(dirname "$original")")/ != "$target"/* ]] || return 0
     [[ $copy_root/ != "$target"/* ]] || return 0
 
-    rm -f "$copy_part/$link" || return 1
-    cp -a --reflink=auto --sparse=always -T "$target" "$copy_part/$link" || return 1
+    rm -f "$copy_root/$link" || return 1
+    cp -a --reflink=auto --sparse=always -T "$target" "$copy_root/$link" || return 1
     has_copied=yes
 }
 
 # List the files that a tree has in the copy's directories, which may be symlinks in the original.
 # The WAL and temporary files are left out, because a running etcd may change them.
 list_compared_files() {
-    local tree=$1
-    (cd "$copy_part" && find . -type d -printf '%p/\0') | (
+    local tree=$1 copy=$2 leave_out=$3
+    (cd "$copy" && find . -type d -printf '%p/\0') | (
         cd "$tree" || exit
         # shellcheck disable=SC2016  # The inner shell expands these variables.
-        leave_out=$copy_leave_out xargs -0 -r sh -c '
+        leave_out=$leave_out xargs -0 -r sh -c '
             find "$@" -maxdepth 1 -type f ! -name "*.wal" ! -name "*.tmp" \
                 ! -path "./$leave_out" ! -path "./${etcd_fence##*/}" -print0' find
     )
@@ -78,18 +76,22 @@ list_compared_files() {
 
 # Compare the copy with the original by content, except for one file that is already verified.
 is_copy_equal() {
-    local verified=$1
+    local source=$1 copy=$2 leave_out=$3 verified=$4
     # With /dev/null, the list is never empty.
     local file small=(/dev/null)
     while IFS= read -r -d '' file; do
         case $file in
             "./$verified") ;;
-            */snap/*) cmp -s "$copy_source/$file" "$copy_part/$file" || return 1 ;;
+            */snap/*) cmp -s "$source/$file" "$copy/$file" || return 1 ;;
             *) small+=("$file") ;;
         esac
-    done < <({ list_compared_files "$copy_source"; list_compared_files "$copy_part"; } | sort -zu)
+    done < <(
+        for tree in "$source" "$copy"; do
+            list_compared_files "$tree" "$copy" "$leave_out"
+        done | sort -zu
+    )
     # Hashing is slower than cmp, but takes only one process for many small files.
-    [ "$(sums_in "$copy_source" "${small[@]}")" = "$(sums_in "$copy_part" "${small[@]}")" ]
+    [ "$(sums_in "$source" "${small[@]}")" = "$(sums_in "$copy" "${small[@]}")" ]
 }
 
 sums_in() {

@@ -5,19 +5,20 @@
 # A job whose output is read through a descriptor has no exit code, so it ends its output with the
 # word `complete`.
 #
-# It needs copy_files.sh, snapshot_status.sh, `digest`, and the function `fill_copy`, which
-# usually just calls `copy_until_equal`. With `copy_saves_hash`, it needs copy_key_hash.sh.
+# It needs copy_files.sh, snapshot_status.sh, `digest` and `ctl`. The other functions in this file
+# are parts of `copy_tree`, and use its local variables.
 
-# The original directory, the name of the copy while it is incomplete, and the expected bytes.
-: "${copy_source=}" "${copy_part=}" "${copy_size=}"
-# `CopyTree` describes these two options. `snapshot_status` may use the spare directory.
-: "${copy_saves_hash=}" "${copy_saves_status=}" "${status_spare_dir=}"
-# Paths within the copy.
-: "${database_name=}" "${sums_name=}" "${status_name=}"
-: "${sync_program=}"
+# The names of files within a backup.
+: "${database_name=}" "${sums_name=}" "${status_name=}" "${key_hash_name=}"
+: "${etcd_login=}" "${sync_program=}"
 
+# `CopyTree` describes the arguments. Without `key_hash_seconds`, the member is not asked for a hash.
+# The further arguments are the command that fills the copy, which is usually `copy_until_equal`.
 copy_tree() {
-    local copy_target=$1
+    local copy_source=$1 copy_target=$2 copy_leave_out=$3 copy_size=$4
+    local copy_saves_status=$5 key_hash_seconds=$6
+    shift 6
+    local copy_part=$copy_target.part
     local original_db=$copy_source/$database_name copied_db=$copy_part/$database_name
     local wal_pattern='./member/wal/*'
     # The stamp of the original database before it was copied; empty if it cannot be relied on.
@@ -29,7 +30,7 @@ copy_tree() {
 
     set -o pipefail
     mkdir -p "$(dirname "$copy_target")" || return 1
-    if fill_copy && seal_copy "$copy_target"; then
+    if "$@" && seal_copy; then
         return 0
     fi
     # Free the space of the incomplete copy.
@@ -47,7 +48,10 @@ copy_until_equal() {
         forget_copy_attempt
         create_empty_copy || return 1
         start_jobs_on_original
-        if ! errors=$(rq_watch_size "Copy the data" "$copy_size" "$copy_part" copy_files); then
+        if ! errors=$(
+            rq_watch_size "Copy the data" "$copy_size" "$copy_part" \
+                copy_files "$copy_source" "$copy_part" "$copy_leave_out"
+        ); then
             # Another attempt cannot cure a full disk. It can cure a file that etcd has just removed.
             if [[ $errors == *"No space left"* || $errors == *"quota exceeded"* ]]; then
                 echo "$errors" >&2
@@ -83,7 +87,28 @@ start_jobs_on_original() {
     db_stamp=$(stamp "$original_db")
     [ -n "$db_stamp" ] || return 0
     exec {db_sum_fd}< <(digest 2> /dev/null < "$original_db" && echo complete)
-    [ -z "$copy_saves_hash" ] || start_key_hash
+    [ -z "$key_hash_seconds" ] || start_key_hash
+}
+
+# Have the running member hash its keys while its database is copied.
+start_key_hash() {
+    # A login would need quorum.
+    [ -z "$etcd_login" ] || return 0
+    # The forced start waits for this copy, so a slow answer is not waited for.
+    exec {key_hash_fd}< <(
+        PATIENCE=${key_hash_seconds}s ctl endpoint hashkv -w json < /dev/null 2> /dev/null
+    )
+}
+
+# The backup can do without this hash, so only a failed write is an error.
+save_key_hash() {
+    local answer
+    answer=$(cat <&"$key_hash_fd") || return 0
+    [ -n "$answer" ] || return 0
+    # The answer describes the copy only if etcd wrote nothing from the start of the copy until now.
+    [ -n "$hashed_name" ] || return 0
+    [ "$(stamp "$original_db")" = "$db_stamp" ] || return 0
+    { stamp "$copied_db" && echo "$answer"; } > "$copy_part/$key_hash_name"
 }
 
 start_jobs_on_copy() {
@@ -92,7 +117,7 @@ start_jobs_on_copy() {
         flush_pid=$!
     fi
     if [ -n "$copy_saves_status" ]; then
-        exec {status_fd}< <(status_record "$copied_db" "$status_spare_dir" && echo complete)
+        exec {status_fd}< <(status_record "$copied_db" "$copy_target" && echo complete)
     fi
     # The comparison must not wait for this hash, because etcd could write to its database meanwhile.
     if [ -d "$copy_part/member/wal" ]; then
@@ -112,7 +137,7 @@ verify_copy() {
     if read_database_sum; then
         hashed_name=$database_name
     fi
-    is_copy_equal "$hashed_name"
+    is_copy_equal "$copy_source" "$copy_part" "$copy_leave_out" "$hashed_name"
 }
 
 # Set `db_sum` to the checksum of the original database, and succeed if it applies to the copy.
@@ -140,7 +165,6 @@ read_copy_job() {
 
 # Write the checksums, flush the copy, and give it its name.
 seal_copy() {
-    local target=$1
     local sums job_output wal_sums='' unhashed=(! -path "./$hashed_name")
     if [ -n "$key_hash_fd" ]; then
         save_key_hash || return 1
@@ -170,5 +194,5 @@ seal_copy() {
         wait "$flush_pid" || return 1
     fi
     sed '/^$/d' <<< "$sums" | sort -k 2 > "$copy_part/$sums_name" || return 1
-    flush_copy && mv -T "$copy_part" "$target" && sync "$(dirname "$target")"
+    flush_copy && mv -T "$copy_part" "$copy_target" && sync "$(dirname "$copy_target")"
 }

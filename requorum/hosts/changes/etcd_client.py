@@ -6,9 +6,10 @@ from collections.abc import Callable, Collection, Sequence
 
 from requorum.common.parsing.etcd_log import readable_log
 from requorum.common.shell import assign, call, shell_script
-from requorum.etcd.api.client import Creation, EtcdClient, Pair
+from requorum.etcd.api.client import MOST_LEASES, Creation, EtcdClient, Pair, parse_shortest_lease
+from requorum.etcd.api.responses import Status, parse_status
 from requorum.hosts.facts.shell import CTL
-from requorum.remote import Remote, Result
+from requorum.remote import Remote, Result, harmless
 from requorum.remote.recording import filtered, recorded_errors
 from requorum.remote.transactions import (
     HIDDEN_ERROR,
@@ -32,6 +33,13 @@ while read -r lease; do  # etcd 3.2 cannot list them
   answer=$(ctl lease timetolive -- "$lease" < /dev/null 2>&1) || [[ $answer == *'not found'* ]] || {
     echo "$answer" >&2; exit 1; }
   [[ $answer != *'remaining('[0-9]* ]] || echo "$lease"
+done
+"""
+_TIMES_TO_LIVE = """
+leases=$(ctl lease list | tail -n +2; exit "${PIPESTATUS[0]}") || exit 1
+[ "$(wc -w <<< "$leases")" -le "$most_leases" ] || exit 1
+for lease in $leases; do
+  ctl lease timetolive -- "$lease" || exit 1
 done
 """
 _COMPACT = """compact() {  # returns once this member has removed the records, even those of an earlier compaction
@@ -93,8 +101,31 @@ compact "${BASH_REMATCH[1]}"
 """
         self._maintain("compact the history", commands, seconds)
 
+    def status(self) -> Status:
+        result = self._remote.run(harmless(f"#: read the status\n{CTL}ctl endpoint status -w json"))
+        try:
+            return parse_status(result.stdout)
+        except ValueError:
+            raise read_failure(self._remote.name, "the member's status", result.stderr) from None
+
+    def read_shortest_lease(self) -> float | None:
+        script = f"#: read the leases\n{CTL}{assign(most_leases=MOST_LEASES)}{_TIMES_TO_LIVE}"
+        result = self._remote.run(harmless(script), seconds=SECONDS + MOST_LEASES // 2)
+        return parse_shortest_lease(result.stdout) if result.exit == 0 else None
+
+    def move_leader(self, successor: int) -> None:
+        # Some releases of etcdctl fail in this command if a variable has the login. Their etcd does not ask for one.
+        request = f"ctl move-leader {successor:x} >&2"
+        self._maintain("hand over the leadership", f"{request} || etcd_login='' {request}", 20)
+
+    def wait_for_compaction(self, seconds: int) -> None:
+        self._maintain("wait for the compaction", "compact 1", seconds)
+
+    def remove_defragmented_file(self) -> None:
+        self._maintain("remove a leftover db.tmp", 'rm -f -- "${etcd_data_dir:?}/member/snap/db.tmp"', 30)
+
     def defragment(self, seconds: int) -> None:
-        self._maintain("defragment the database", "compact 1 && ctl defrag >&2", seconds)
+        self._maintain("defragment the database", "ctl defrag >&2", seconds)
 
     def _maintain(self, title: str, commands: str, seconds: int) -> None:
         body = self._protect(f"PATIENCE={seconds}s\n{commands}")

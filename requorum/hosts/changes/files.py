@@ -4,16 +4,12 @@ from __future__ import annotations
 
 import base64
 import hashlib
-import re
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
-from difflib import SequenceMatcher
-from itertools import accumulate
 from typing import ClassVar
 
 from requorum.common.parsing.diff import unified_hunks
 from requorum.common.parsing.file_secrets import redact_env_file
-from requorum.common.parsing.words import common_length
 from requorum.common.parsing.yaml_secrets import redact_yaml
 from requorum.common.shell import call, shell_script
 from requorum.etcd.config.traced import Span, join
@@ -31,6 +27,7 @@ from requorum.hosts.facts.client_host import Facts, with_clients
 from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.launchers.facts.config_files import beside, location
 from requorum.remote import redact
+from requorum.remote.script import UNLISTED
 
 
 def atomic_write(written: str, *, mode: str = "0644", beside: str = '"$path"') -> str:
@@ -59,7 +56,10 @@ class WriteFile(ClientChange):
     mode: str = "0644"
     """The mode of the file if it is new."""
     is_generated: bool = field(default=False, kw_only=True, repr=False, compare=False)
-    """Requorum composed the content, and it has no secret. Otherwise the diff shows only what the allow-list permits."""
+    """Requorum composed the content, and it has no secret.
+
+    Any other content stays off the command line, and its diff shows only what the allow-list permits.
+    """
 
     _BESIDE: ClassVar[str] = '"$path"'
 
@@ -97,11 +97,10 @@ class WriteFile(ClientChange):
             guard = f"""[ "$(sha256sum < "$path")" = {quote(_sha(self.before) + "  -")} ] || {{
   echo "$path has changed since it was read: it is being edited outside Requorum" >&2; return 1; }}
 """
-        return f"path={self._target()}\n{guard}{atomic_write(self._written(), mode=self.mode, beside=self._beside())}"
-
-    def _written(self) -> str:
-        """Return a shell command that prints the content."""
-        return f"printf %s {_base64(_bytes(self.content))} | base64 -d"
+        # printf is a builtin, so only the script itself could show the content in `ps` and in sudo's log.
+        heading = "" if self.is_generated else UNLISTED
+        written = f"printf %s {base64.b64encode(_bytes(self.content)).decode()} | base64 -d"
+        return f"{heading}path={self._target()}\n{guard}{atomic_write(written, mode=self.mode, beside=self._beside())}"
 
     def after(self, facts: Facts) -> Facts:
         if isinstance(facts, HostFacts):
@@ -113,22 +112,6 @@ class WriteFile(ClientChange):
                 return replace(facts, forced_by=marker.parse(self.content))
         # A systemd drop-in changes no fact until ReloadUnits is applied.
         return _with_client_file(facts, self.path, self.content)
-
-
-@dataclass(frozen=True)
-class EditFile(WriteFile):
-    """Like WriteFile, but send only the changed parts: the rest may contain secrets, and commands show in `ps`."""
-
-    def _written(self) -> str:
-        old, new = _bytes(self.before or ""), _bytes(self.content)
-        commands, at = [], 0
-        for start, end, replacement in _differences(old, new):
-            # `tail` reads all of its input, so no command of the pipe fails with SIGPIPE.
-            commands.append(f'head -c {start} "$path" | tail -c +{at + 1}')
-            commands.append(f"printf %s {_base64(replacement)!r} | base64 -d")
-            at = end
-        commands.append(f'tail -c +{at + 1} "$path"')
-        return f"{{ {' && '.join(commands)}; }}"
 
 
 @dataclass(frozen=True)
@@ -196,23 +179,6 @@ class RemoveUnfinished(ClientChange):
 
 def _with_client_file(facts: Facts, path: str, text: str | None) -> Facts:
     return with_clients(facts, *(client.with_file(path, text) for client in facts.clients.values()))
-
-
-def _differences(old: bytes, new: bytes) -> list[tuple[int, int, bytes]]:
-    """Return the start and end of each part of `old` that differs, word by word, with what replaces it."""
-    prefix = common_length(old, new)
-    suffix = common_length(old[prefix:][::-1], new[prefix:][::-1])
-    before, after = (re.findall(rb"\s+|\S+", text[prefix : len(text) - suffix]) for text in (old, new))
-    starts = list(accumulate(map(len, before), initial=prefix))
-    return [
-        (starts[old_start], starts[old_end], b"".join(after[new_start:new_end]))
-        for kind, old_start, old_end, new_start, new_end in SequenceMatcher(None, before, after, False).get_opcodes()
-        if kind != "equal"
-    ]
-
-
-def _base64(content: bytes) -> str:
-    return base64.b64encode(content).decode()
 
 
 def _sha(text: str) -> str:

@@ -1,4 +1,4 @@
-"""Guard a host that cannot be fenced, and let its launcher start etcd once.
+"""Guard a host that cannot be fenced, stop its launcher, and let that start etcd once.
 
 Invariant: the start command runs only while the guard does. The guard is a process on the host that kills this cluster's
 etcd within milliseconds of its start, whereas even a cluster of one waits for a Raft tick before it elects itself. It
@@ -78,3 +78,27 @@ class TryStart(ScriptChange):
         arguments = shlex.join([self.command, self.stop_command, START_OUTPUT, str(self.patience)])
         variables = f"etcd_directory={quote(self.directory)}"
         return f"{_functions()}{variables}\ntry_start {arguments} || exit 1\nhas_passed=yes"
+
+
+@dataclass(frozen=True)
+class RunStopCommand(ScriptChange):
+    """Run a stop command, and wait until no etcd is running that may be the member.
+
+    It runs even if etcd is down, because the launcher may be about to start it again. Its exit code is ignored, because
+    many such commands fail if there is nothing to stop.
+    """
+
+    command: str
+
+    def describe(self) -> str:
+        return self.command
+
+    def test(self) -> str:
+        return f'{IS_RUNNING}[ -n "${{has_run-}}" ] && ! etcd_lives'
+
+    def act(self) -> str:
+        return f"""{LAUNCH}
+found() {{ echo "etcd is still running after this stop command:" {quote(self.command)}; }}
+run_stop_command {quote(self.command)}
+rm -f {GUARD}/unasked  # What the guard has killed so far may have been this launcher's.
+has_run=yes"""

@@ -19,9 +19,7 @@ class _PutBack(ScriptChange):
     aside: str
     """A new directory in the data directory. It stages the copy, and receives the files that the copy replaces."""
 
-    @property
-    def seconds(self) -> float:
-        return 120
+    seconds = 120
 
     def test(self) -> str:
         return f"[ -f {quote(self.aside)}/complete ]"

@@ -10,12 +10,15 @@ from requorum.hosts.changes.base import ScriptChange, quote
 from requorum.hosts.changes.service import api_from_data, started
 from requorum.hosts.changes.start_log import WATCH_LOG
 from requorum.hosts.facts.host import HostFacts
+from requorum.hosts.facts.state.ending import NotStarted
 from requorum.hosts.facts.state.login import HAS_QUORUM
 from requorum.hosts.launchers.facts.process import IS_RUNNING, ONLY_OPEN
 from requorum.run.change import ChangeFailedError
 
 _EXITED = "requorum: etcd has exited"
 """The last line that the script of `AwaitMember` prints if etcd has exited. It is absent after a timeout."""
+_NOT_STARTED = "requorum: no start of etcd was seen"
+"""That line, if etcd has had no process and has logged nothing."""
 _STABLE_SECONDS = 2
 _GONE_SECONDS = 8
 """How long etcd may be without a process. systemd restarts a member that has waited too long for a quorum."""
@@ -83,7 +86,7 @@ timeout 10 {self.thaw or "true"} &> /dev/null || true"""
 
 
 class MemberExitedError(ChangeFailedError):
-    """etcd has exited while `AwaitMember` was waiting for it. `reason` is from its service log."""
+    """etcd has exited while `AwaitMember` was waiting for it, or has never run. `reason` quotes the logs."""
 
     def __init__(self, message: str, reason: str) -> None:
         super().__init__(message)
@@ -113,11 +116,14 @@ class AwaitMember(ScriptChange):
             WATCH_LOG
             + assign(log_since=self.since)
             + shell_script("hosts/changes/await_member.sh")
-            + call("await_started_member", int(self.patience), _STABLE_SECONDS, _GONE_SECONDS, _EXITED)
+            + call("await_started_member", int(self.patience), _STABLE_SECONDS, _GONE_SECONDS, _EXITED, _NOT_STARTED)
         )
 
     def _make_error(self, exit_code: int, output: str) -> ChangeFailedError:
         error = super()._make_error(exit_code, output)
+        reason, has_not_run, _ = output.partition(f"\n{_NOT_STARTED}")
+        if has_not_run:
+            return MemberExitedError(str(error), NotStarted(reason))
         reason, has_exited, _ = output.partition(f"\n{_EXITED}")
         return MemberExitedError(str(error), reason) if has_exited else error
 

@@ -118,12 +118,12 @@ class Start(ScriptChange):
         """How many times the wait may start over. A member that receives the database again and again must still fail."""
         return _RECEIVING_PERIODS if self.receives_in else 1
 
-    def define_is_receiving(self) -> str:
-        """Return the shell function `is_receiving`, which succeeds if the wait is to start over."""
-        if not self.receives_in:
-            return "is_receiving() { return 1; }\n"
-        variables = assign(receiving_dir=self.receives_in, receiving_max_periods=self.periods)
-        return variables + shell_script("hosts/changes/receiving.sh")
+    def define_start_deadline(self, patience: float) -> str:
+        """Return the shell functions `begin_start_wait` and `is_start_late`."""
+        variables = assign(
+            start_patience=int(patience), receiving_dir=self.receives_in, receiving_max_periods=self.periods
+        )
+        return variables + shell_script("hosts/changes/start_deadline.sh")
 
 
 @dataclass(frozen=True)
@@ -232,16 +232,15 @@ class StartEtcd(Start):
         return f"{SERVES}{active} && serves" if self.poll else active
 
     def act(self) -> str:
-        patience = int(self.patience)
         return (
             shell_script("hosts/changes/unit_start.sh")
-            + assign(starting_unit=self.unit, unit_start_seconds=patience)
-            + self.define_is_receiving()
+            + assign(starting_unit=self.unit)
+            + self.define_start_deadline(self.patience)
             + _adjust_start(self.unit, int(self.seconds), keeps_image=self.keeps_image)
             + WATCH_LOG
             + "launch_etcd_unit || return 1\n"
             + self.exit_if_stalled("has_unit_failed")
-            + f"await_etcd_unit {min(patience, _JOB_SECONDS)} || return 1"
+            + f"await_etcd_unit {min(int(self.patience), _JOB_SECONDS)} || return 1"
             + self._remove_force_and_fence()
         )
 
@@ -262,7 +261,7 @@ rm -rf {last_drop_in(self.unit)} {COPIES} || return 1
 
 
 @dataclass(frozen=True)
-class RunEtcd(ScriptChange):
+class RunEtcd(Start):
     """Start etcd's unit and wait only until its process runs. Without a quorum it never becomes ready."""
 
     unit: str = SERVICE
@@ -278,8 +277,14 @@ case $(systemctl show {self.unit} -p MainPID) in MainPID=0) return 1;; esac
 etcd_lives"""
 
     def act(self) -> str:
-        adjust = _adjust_start(self.unit, keeps_image=self.keeps_image)
-        return f"{adjust}systemctl reset-failed {self.unit} 2>/dev/null; systemctl start --no-block {self.unit}"
+        return (
+            shell_script("hosts/changes/unit_start.sh")
+            + assign(starting_unit=self.unit)
+            + self.define_start_deadline(self.seconds)
+            + _adjust_start(self.unit, keeps_image=self.keeps_image)
+            + WATCH_LOG
+            + "launch_etcd_unit && await_etcd_process"
+        )
 
 
 @dataclass(frozen=True)

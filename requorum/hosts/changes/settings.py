@@ -6,14 +6,14 @@ from dataclasses import dataclass, replace
 
 from requorum.common.parsing.file_secrets import redact_file
 from requorum.hosts.changes.base import ScriptChange, quote
-from requorum.hosts.changes.files import EditFile, WriteFile
+from requorum.hosts.changes.files import WriteFile
 from requorum.hosts.facts.client_host import Facts
 from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.launchers.facts import config_files
 
 
 @dataclass(frozen=True)
-class EditSettings(EditFile):
+class EditSettings(WriteFile):
     """Edit an environment file, a unit, a script, a YAML file or a manifest. If `before` is None, create the file."""
 
     def _redact(self, text: str) -> str:
@@ -24,9 +24,6 @@ class EditSettings(EditFile):
 
     def _beside(self) -> str:
         return config_files.beside(self.path)
-
-    def _written(self) -> str:
-        return WriteFile._written(self) if self.before is None else super()._written()
 
     def act(self) -> str:
         if self.before is not None:

@@ -1,10 +1,11 @@
 # shellcheck shell=bash
 # Run `snapshot status` on a backup without changing it. It needs `tool` and stamp.sh.
 
-# The spare directory is created and removed if a copy is needed.
 # Without a suitable program, the exit code is that of a command that was not found.
 snapshot_status() {
-    local file=$1 spare_dir=$2
+    local file=$1 backup=$2
+    # It is used if a copy is needed. It is named like a partial copy, so a leftover is removed too.
+    local spare_dir=${backup%/*}/etcd-status-${backup##*/}.part
     local reader version='' code
     if ! reader=$(tool etcdutl || tool etcdctl); then
         echo "expected etcdctl on this host; found none" >&2
@@ -39,6 +40,6 @@ lacks_free_list() {
 
 # Print the status after the file's stamp, which later shows whether the status still applies.
 status_record() {
-    local file=$1 spare_dir=$2
-    stamp "$file" && snapshot_status "$file" "$spare_dir"
+    local file=$1 backup=$2
+    stamp "$file" && snapshot_status "$file" "$backup"
 } 2> /dev/null

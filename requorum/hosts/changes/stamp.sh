@@ -13,3 +13,9 @@ is_settled() {
     local file=$1
     [ -f "$file" ] && [ $(($(date +%s) - $(stat -L -c %Z "$file"))) -gt 2 ]
 }
+
+# Print what a record says about a file. Fail unless its first line is the file's present stamp.
+print_record_of() {
+    local file=$1 record=$2 recorded_stamp
+    { read -r recorded_stamp && [ "$recorded_stamp" = "$(stamp "$file")" ] && cat; } < "$record"
+} 2> /dev/null

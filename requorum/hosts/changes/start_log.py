@@ -1,4 +1,4 @@
-"""Read etcd's service log during a start: notice a crash loop, and show why the start failed."""
+"""Watch a start: notice a crash loop or an idle starter, and show why the start failed."""
 
 from __future__ import annotations
 
@@ -10,17 +10,24 @@ from requorum.offline.logs.errors import FATAL
 FAILURES = 3
 """How often etcd must fail in the same way. A joiner may fail once or twice until every peer knows of it."""
 
-_EXITED = "[Mm]ain process exited, code="
-"""systemd logs this even if etcd logs nothing, or logs to a file."""
+_EXITED = "([Mm]ain|[Cc]ontrol) process exited, code="
+"""systemd logs this even if etcd logs nothing, or logs to a file. `ExecStartPre` is a control process."""
+
+_IDLE_SECONDS = 5
+_KUBELET_IDLE_SECONDS = 30
+"""The kubelet looks at its directory every 20 s."""
 
 WATCH_LOG = (
     LOG
     + IS_RUNNING
+    + shell_script("hosts/launchers/facts/starter.sh")
     + shell_script("hosts/changes/start_log.sh")
     + assign(start_log_fatal=FATAL, start_log_exited=_EXITED, start_log_repeats=FAILURES)
+    + assign(start_log_idle=_IDLE_SECONDS, start_log_kubelet_idle=_KUBELET_IDLE_SECONDS)
 )
 """Shell, to run just before the start.
 
-`keeps_failing` succeeds if etcd is not running and has failed repeatedly since. It reads the log at most once a second.
+`has_start_failed` succeeds if etcd is not running, and either has failed repeatedly since or is not being started. It reads
+the logs at most once a second.
 `show_failure` prints the reason on standard error.
 """

@@ -1,9 +1,9 @@
 # shellcheck shell=bash
 # Start etcd's unit, wait until etcd is ready, and remove the force and the fence.
 #
-# It needs start_log.sh, `is_receiving`, and `holds`, which succeeds once etcd is ready.
+# It needs start_log.sh, start_deadline.sh, and `holds`, which succeeds once etcd is ready.
 
-: "${starting_unit=}" "${unit_start_seconds=}"
+: "${starting_unit=}"
 # `holds` sets this to the unit's ActiveState, which spares each poll a second query.
 : "${state=}"
 
@@ -11,21 +11,11 @@ launch_etcd_unit() {
     # After a crash loop, systemd's start limit would refuse the start.
     systemctl reset-failed "$starting_unit" 2> /dev/null
     systemctl start --no-block "$starting_unit" || return 1
-    unit_start_deadline=$((SECONDS + unit_start_seconds))
+    begin_start_wait
 }
 
 has_unit_failed() {
     [ "$state" = ActiveState=failed ]
-}
-
-is_unit_start_late() {
-    ((SECONDS >= unit_start_deadline)) || return 1
-    # The wait starts over while a joiner's database is still arriving.
-    if is_receiving; then
-        unit_start_deadline=$((SECONDS + unit_start_seconds))
-        return 1
-    fi
-    return 0
 }
 
 await_etcd_unit() {
@@ -33,13 +23,24 @@ await_etcd_unit() {
     # Join the start job, so that systemd reports its end without polling. The loop checks the result.
     timeout --foreground "$job_seconds" systemctl start "$starting_unit" 2> /dev/null
     until holds; do
-        if has_unit_failed || keeps_failing || is_unit_start_late; then
+        if has_unit_failed || has_start_failed || is_start_late; then
             show_failure
             return 1
         fi
         sleep 0.1
     done
     return 0
+}
+
+# `holds` succeeds here as soon as etcd has a process.
+await_etcd_process() {
+    until holds; do
+        if has_start_failed || is_start_late; then
+            show_failure
+            return 1
+        fi
+        sleep 0.05
+    done
 }
 
 # Remove those of the files that exist.

@@ -44,7 +44,7 @@ class Append:
     def test(self, wal_dir: str) -> str:
         """Return a shell condition that succeeds if the record is in place."""
         path, count = quote(f"{wal_dir}/{self.segment}"), len(self.record)
-        read = f"dd if={path} skip={self.offset} count={count} iflag=skip_bytes,count_bytes status=none"
+        read = f"dd if={path} skip={self.offset} count={count} iflag=skip_bytes,count_bytes,fullblock status=none"
         return f'[ "$({read} | base64 -w0)" = {base64.b64encode(self.record).decode()} ]'
 
     def guard(self, wal_dir: str) -> str:

@@ -7,7 +7,7 @@ from dataclasses import dataclass, replace
 
 from requorum.common.parsing.diff import merge_edits
 from requorum.hosts.changes.base import ClientChange, atomic_copy
-from requorum.hosts.changes.files import EditFile, RemoveFile, WriteFile
+from requorum.hosts.changes.files import RemoveFile, WriteFile
 from requorum.hosts.diagnosis.endpoints import HostAddresses, host_of_url, text_as_recovery_wrote, text_listing
 from requorum.hosts.facts.client_host import Facts, with_clients
 from requorum.hosts.facts.clients import ClientState
@@ -71,7 +71,7 @@ def _listed_hosts(host: str, client: ClientState, text: str, known: HostAddresse
 
 
 def edit_config(host: str, client: ClientState, text: str) -> list[ClientChange]:
-    return [] if text == client.config.text else [EditFile(host, client.path, text, client.config.text)]
+    return [] if text == client.config.text else [WriteFile(host, client.path, text, client.config.text)]
 
 
 def record_pending_restart(host: str, client: ClientState, process: str, text: str) -> ClientChange:

@@ -14,7 +14,7 @@ from dataclasses import dataclass, replace
 from ipaddress import ip_address
 from urllib.parse import urlsplit
 
-from requorum.common.parsing.urls import THIS_MACHINE, host_of
+from requorum.common.parsing.urls import THIS_MACHINE, host_of, in_url
 from requorum.etcd.api.responses import Api, Member
 from requorum.etcd.config.model import EtcdConfig
 from requorum.etcd.config.values import split_urls
@@ -73,9 +73,14 @@ def missing_listen_addresses(facts: HostFacts) -> list[str]:
 
 
 def without_foreign_response(facts: HostFacts) -> HostFacts:
-    """Discard what etcd's API reported if only another etcd is running, or if this host has lost the queried address."""
-    if facts.processes and all(is_other_etcd(facts, process) for process in facts.processes):
+    """Discard what etcd's API reported if it came from another etcd, or if this host has lost the queried address."""
+    others = {process.pid for process in facts.processes if is_other_etcd(facts, process)}
+    if others and len(others) == len(facts.processes):
         return replace(facts, api=Api(None, None, linear=False, error="only another etcd is running"))
+    # A member that cannot bind its port still runs for a moment at each start.
+    holders = {listener.pid for listener in facts.machine.listeners if listener.port in facts.conf.client_ports}
+    if holders and holders <= others:
+        return replace(facts, api=Api(None, None, linear=False, error="another etcd has its client port"))
     queried = hosts_in(facts.conf.client_urls)
     if not queried or not set(queried) <= set(missing_listen_addresses(facts)):
         return facts
@@ -217,9 +222,7 @@ def _lost_address(facts: HostFacts, address: str, network: _Network, *, stalled:
     )
     outdated = _find_outdated_hosts(facts, change.old)
     if not outdated:  # The settings need no edit, so at most the member list has to follow them.
-        if change.edited:
-            return replace(move, new=change.edited[0])
-        return None
+        return replace(move, new=change.edited[0]) if change.edited else None
     new = _new_address(change.edited or [address], network)
     if not new or _has_several_networks(facts, change, outdated, new):
         return move  # The new address stays unknown, because it would be a guess.
@@ -228,9 +231,7 @@ def _lost_address(facts: HostFacts, address: str, network: _Network, *, stalled:
 
 def _find_address_change(facts: HostFacts, address: str, network: _Network) -> _AddressChange | None:
     """Compare the member list and the settings with the host. Returns None if a listed address still leads to it."""
-    unbound: list[str] = []
-    if not facts.api.is_healthy:
-        unbound = missing_listen_addresses(facts)
+    unbound = [] if facts.api.is_healthy else missing_listen_addresses(facts)
     listed = _find_listed_peer_hosts(facts, address, network, unbound)
     # The host was reached at the inventory's address, although behind NAT no interface has that address.
     reached_at = {address, *network.addresses_of(address)} - set(unbound)
@@ -281,9 +282,7 @@ def _is_advertising_listed_url(facts: HostFacts) -> bool:
 
 def _find_listed_client_hosts(facts: HostFacts) -> list[str]:
     own = _own_entry(facts)
-    if own is None:
-        return []
-    return hosts_in(own.client_urls)
+    return hosts_in(own.client_urls) if own else []
 
 
 def _find_dropped_client_addresses(facts: HostFacts, network: _Network) -> tuple[str, ...]:
@@ -364,11 +363,10 @@ def _readdressed(value: str, old: Collection[str], new: str) -> str:
     urls = split_urls(value)
     if not set(hosts_in(urls)) & set(old):
         return value
-    host = f"[{new}]" if ":" in new else new
 
     def moved(url: str) -> str:
         parts = urlsplit(url)
-        return f"{parts.scheme}://{host}:{parts.netloc.rpartition(':')[2]}" if host_of(url) in old else url
+        return f"{parts.scheme}://{in_url(new)}:{parts.netloc.rpartition(':')[2]}" if host_of(url) in old else url
 
     return ",".join(dict.fromkeys(map(moved, urls)))
 

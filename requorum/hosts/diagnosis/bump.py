@@ -29,9 +29,14 @@ def _may_need_login(facts: HostFacts) -> bool:
     return data.db.auth_enabled or data.may_switch_auth
 
 
+def has_bump_flags(facts: HostFacts) -> bool:
+    """Return whether `snapshot restore` on a host can bump the revision. Otherwise its result is edited."""
+    return capabilities(restore_tool_version(facts)).bumps_revision
+
+
 def can_bump(facts: HostFacts) -> bool:
     """Return whether a survivor has the programs for a bump by either method."""
-    return can_bump_in_database(facts) or capabilities(restore_tool_version(facts)).bumps_revision
+    return can_bump_in_database(facts) or bool(restore_tool_version(facts))
 
 
 def find_interrupted_swap(reached: Sequence[HostFacts], bootstrapped: Collection[str]) -> HostFacts | None:

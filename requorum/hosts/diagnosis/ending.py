@@ -44,8 +44,8 @@ def describe_ending(facts: HostFacts) -> str:
     return lines(how, *map(command, end.errors), *(cause.summary for cause in causes), changed)
 
 
-def remedy_for(facts: HostFacts, *, has_shown_error: bool = False) -> str:
-    """Return what the operator can do about the last end. `has_shown_error`: a failed start has said why it failed."""
+def remedy_for(facts: HostFacts) -> str:
+    """Return what the operator can do about the last end."""
     hints = hints_of(facts)
     if causes := causes_of(facts):
         needs_edit = any(cause.kind in ("memory", "timeout", "open-files") for cause in causes)
@@ -57,10 +57,10 @@ def remedy_for(facts: HostFacts, *, has_shown_error: bool = False) -> str:
             "etcd is ready only once it has a leader and has applied its WAL. Check that it can reach the other members. "
             f"If it needs more time, raise TimeoutStartSec in {definition_of(facts)}"
         )
-    elif has_shown_error or (facts.ending and facts.ending.errors):
+    elif facts.ending and facts.ending.errors:
         task = "Correct that error"
     else:
-        task = "Find out what ends etcd"
+        task = "Correct what keeps etcd from running"
     reload = _advise_reload(facts) if facts.advisor.keeps_old_settings else ""
     return lines(f"{task}. This shows the service log:", command(facts.advisor.log_command(facts)), reload)
 

@@ -8,7 +8,6 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 from requorum.common.parsing.urls import THIS_MACHINE, host_of
 from requorum.common.problems import Problem
 from requorum.etcd.api.responses import Member, MemberList
-from requorum.etcd.storage.backend import DbMember
 from requorum.hosts.diagnosis.unreachable import Survey, names_of_host, reached_hosts
 from requorum.hosts.facts.client_host import AnyFacts
 from requorum.hosts.facts.clients import ClientState, EndpointConfig
@@ -42,19 +41,6 @@ def host_addresses(inventory: Inventory, survey: Survey) -> HostAddresses:
     return {**_hosts_by_member_name(survey, known), **former, **known}
 
 
-def _peers(facts: HostFacts) -> list[tuple[str, str]]:
-    """Return the name and peer URL of each member that a host knows from its settings, its API or its disk."""
-    listed: list[Member | DbMember] = []
-    if facts.api.members:
-        listed += facts.api.members.members
-    if facts.data:
-        listed += facts.data.members
-    peers = list(facts.conf.initial_cluster)
-    for member in listed:
-        peers += [(member.name, url) for url in member.peer_urls]
-    return peers
-
-
 def _unreachable_addresses(inventory: Inventory, survey: Survey) -> HostAddresses:
     """Return the addresses that the reached members have for unreachable hosts, matched by member name.
 
@@ -63,7 +49,7 @@ def _unreachable_addresses(inventory: Inventory, survey: Survey) -> HostAddresse
     """
     hosts_by_address: dict[str, set[str]] = {}
     for facts in reached_hosts(survey):
-        for name, url in _peers(facts):
+        for name, url in facts.peers:
             address = host_of(url)
             host = match_host_name(name, inventory.host_names)
             if address and isinstance(survey.get(host), UnreachableHost):
@@ -81,7 +67,7 @@ def _hosts_by_member_name(survey: Survey, known: HostAddresses) -> HostAddresses
     pairs = {(facts.conf.name.lower(), facts.name) for facts in reached}
     names_of_reached = {name for name, _ in pairs}
     for facts in reached:
-        for name, url in _peers(facts):
+        for name, url in facts.peers:
             if not name:
                 continue  # A member that has never started has no name.
             host = known.get(host_of(url), "")

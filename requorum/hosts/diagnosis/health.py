@@ -7,7 +7,9 @@ from collections.abc import Collection, Sequence
 from requorum.common import invocation
 from requorum.common.parsing.urls import THIS_MACHINE, host_of
 from requorum.common.problems import Problem
+from requorum.common.wording import lines
 from requorum.etcd.api.responses import Member
+from requorum.hosts.diagnosis.advice import advise_edit, format_member_list
 from requorum.hosts.diagnosis.endpoints import HostAddresses, host_of_url, hosts_of
 from requorum.hosts.diagnosis.preflight.hosts import check_joinable
 from requorum.hosts.diagnosis.unknown_facts import check_all_known
@@ -16,10 +18,10 @@ from requorum.hosts.facts import marker
 from requorum.hosts.facts.client_host import AnyFacts
 from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.facts.pki import certificate_requests
-from requorum.hosts.facts.without_member import EMPTIED, NO_MEMBER, EmptiedHost, HostWithoutMember
-from requorum.hosts.launchers.advice import advise_edit, format_member_list
+from requorum.hosts.facts.without_member import EMPTIED, KUBEADM_JOIN, NO_MEMBER, EmptiedHost, HostWithoutMember
 from requorum.hosts.launchers.containers import manifest
 from requorum.inventory import Inventory
+from requorum.inventory.amend import advise_retirement
 from requorum.run.unknown import UnreachableHost
 from requorum.run.verdict import Verdict
 
@@ -27,12 +29,15 @@ _CLEAR_BOOT_STATES = ("enabled", "disabled", "masked", "masked-runtime")
 """The values of systemd's `UnitFileState` that show whether a unit starts at boot."""
 
 
-def reachability(facts: AnyFacts | UnreachableHost, *, lost: bool, is_left_behind: bool = False) -> list[Problem]:
+def reachability(
+    facts: AnyFacts | UnreachableHost, *, lost: bool, is_left_behind: bool = False, retirement: str = ""
+) -> list[Problem]:
     """Return a problem if a host could not be fully surveyed.
 
     Args:
         lost: The inventory declares it lost.
         is_left_behind: It is among `find_left_behind`.
+        retirement: How to finish without it; empty if it may still have a member.
     """
     if isinstance(facts, HostFacts):
         return check_all_known(facts)  # Otherwise a check would pass although it has not seen the certificates.
@@ -44,27 +49,34 @@ def reachability(facts: AnyFacts | UnreachableHost, *, lost: bool, is_left_behin
     if isinstance(facts, HostWithoutMember):
         summary = f"The host is declared lost, and is not fenced. It {NO_MEMBER}: {facts.reason.rstrip('.')}."
         remedy = f"{facts.advice}\nThen run `{invocation.command('recovery')}` to make it a member again."
-        return [Problem("check-host-lost", facts.name, summary, remedy)]
+        if facts.is_reset_node and retirement:
+            remedy = KUBEADM_JOIN
+        return [Problem("check-host-lost", facts.name, summary, lines(remedy, retirement))]
     summary = f"{_describe_failure(facts)}: {facts.reason.rstrip('.')}."
     if is_left_behind and not facts.alive and not lost:
         summary += " A recovery has removed its member. If such hosts return with their old data, they can form a second cluster."
-        remedy = f"As soon as such a host is up, run:\n  {invocation.plain('recovery')}"
+        remedy = lines(retirement, f"As soon as a missing host is up, run:\n  {invocation.plain('recovery')}")
         return [Problem("check-host-unreachable", facts.name, summary, remedy)]
     if not lost:
         remedy = facts.advice
         if not facts.alive:
             remedy += "\nBring the host up, or correct its entry in the inventory."
-        return [Problem("check-host-unreachable", facts.name, summary, remedy)]
+        return [Problem("check-host-unreachable", facts.name, summary, lines(remedy, retirement))]
     summary += " It is declared lost, so the cluster runs with less redundancy."
     remedy = (
         "Bring the host up, empty or reprovisioned under the same name.\n"
-        f"Then run `{invocation.command('recovery')}` to make it a member again.\n"
-        "If it should not be a member any more, remove it from etcd.hosts."
+        f"Then run `{invocation.command('recovery')}` to make it a member again."
     )
     if facts.alive:
         summary += f" It {facts.responder}, but could not be surveyed."
         remedy = f"{facts.advice}\n{remedy}"
-    return [Problem("check-host-lost", facts.name, summary, remedy)]
+    return [Problem("check-host-lost", facts.name, summary, lines(remedy, retirement))]
+
+
+def advise_if_removed(name: str, inventory: Inventory, diagnosis: HostDiagnosis) -> str:
+    """Return how to retire a host without a member. The text is the same for all such hosts, so it is shown once."""
+    has_all_members = diagnosis.verdict in (Verdict.HEALTHY, Verdict.UNFINISHED)
+    return advise_retirement(inventory, diagnosis.missing) if has_all_members and name in diagnosis.missing else ""
 
 
 def find_left_behind(diagnosis: HostDiagnosis, reached: Sequence[HostFacts]) -> tuple[str, ...]:
@@ -89,14 +101,9 @@ def check_not_declared_lost(facts: AnyFacts | UnreachableHost, members: Sequence
     """Return a problem if a host is a member although the inventory declares it lost."""
     if not lost or facts.name not in members:
         return []
-    return [
-        Problem(
-            "member-declared-lost",
-            facts.name,
-            "The host is a member, but is still declared lost. A recovery would go on without it whenever it is unreachable.",
-            "Remove its `lost: true` from the inventory.",
-        )
-    ]
+    summary = "The host is a member, but is still declared lost. A recovery would go on without it whenever it is unreachable."
+    remedy = "Remove its `lost: true` from the inventory."
+    return [Problem("member-declared-lost", facts.name, summary, remedy)]
 
 
 def inventory_cleanup_notes(inventory: Inventory, members: Collection[str]) -> list[str]:
@@ -160,11 +167,6 @@ def check_starts_at_boot(facts: HostFacts) -> list[Problem]:
     return facts.advisor.boot_problems(facts)
 
 
-def enable_at_boot_advice(facts: HostFacts) -> str:
-    """Return how to make etcd start at boot; empty if it does."""
-    return "\n".join(problem.remedy for problem in check_starts_at_boot(facts))
-
-
 def boot_state_note(facts: HostFacts) -> str:
     """Return a note if it is unknown whether etcd starts at boot; otherwise an empty string.
 
@@ -199,14 +201,9 @@ def check_same_member_list(reached: Sequence[HostFacts]) -> list[Problem]:
     if len(set(lists.values())) <= 1:
         return []
     reports = "\n".join(f"{name} reports {listed}" for name, listed in lists.items())
-    return [
-        Problem(
-            "check-member-lists-differ",
-            "",
-            f"The members report different member lists.\n{reports}",
-            f"To compare their data and choose which to keep, run `{invocation.command('plan')}`.",
-        )
-    ]
+    summary = f"The members report different member lists.\n{reports}"
+    remedy = f"To compare their data and choose which to keep, run `{invocation.command('plan')}`."
+    return [Problem("check-member-lists-differ", "", summary, remedy)]
 
 
 def loopback_note(facts: HostFacts, listed: Collection[Member]) -> str:

@@ -218,14 +218,9 @@ def check_wal_unchanged(before: DataDir | None, now: DataDir, host: str = "") ->
     def end(data: DataDir) -> str:
         return "no entry" if data.last is None else f"entry {data.last[1]} of term {data.last[0]}"
 
-    return [
-        Problem(
-            "wal-changed",
-            host,
-            f"The WAL has changed since the survey. It ended with {end(before)} and now ends with {end(now)}.",
-            "Rerun, so that the hosts are surveyed again.",
-        )
-    ]
+    summary = f"The WAL has changed since the survey. It ended with {end(before)} and now ends with {end(now)}."
+    remedy = "Rerun, so that the hosts are surveyed again."
+    return [Problem("wal-changed", host, summary, remedy)]
 
 
 # Which member has removed which

@@ -2,14 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Sequence
 
 from requorum.common import bundle
-from requorum.common.problems import Problem
 from requorum.etcd.config.editable import DISCOVERY_SETTINGS
+from requorum.hosts.diagnosis.advice import describe_values
 from requorum.hosts.diagnosis.wording import names_of
 from requorum.hosts.facts.host import HostFacts
-from requorum.hosts.launchers.advice import describe_values
 
 _GUIDE = "docs/guides/data-only.md"
 
@@ -42,14 +41,3 @@ def unchanged_settings_tasks(members: Sequence[HostFacts], *, is_complete: bool)
             task = f"If it ever loses its data, etcd may {risk}. At a quiet time, {describe_values(facts, edit)}."
             hosts_by_task.setdefault(task, []).append(facts)
     return [f"{names_of(hosts)}: {task} See {bundle.shown(_GUIDE)}." for task, hosts in hosts_by_task.items()]
-
-
-def check_runbook_knows_runtime(hosts: Iterable[HostFacts]) -> list[Problem]:
-    """Return a problem if a site's copy of an earlier runbook would try to edit settings that were only observed."""
-    observed = [facts for facts in hosts if not facts.advisor.edits_settings]
-    # The step that forces a copy of the data shows that a runbook can do without editing settings.
-    if not observed or bundle.has_step_function("test_force_copy"):
-        return []
-    summary = f"Requorum cannot edit etcd's settings on {names_of(observed)}, and this runbook's steps depend on that."
-    remedy = "Use the runbook of this version of Requorum, or merge its changes into your copy."
-    return [Problem("runbook-outdated", "", summary, remedy)]

@@ -185,7 +185,7 @@ def with_login_advice(problem: Problem, facts: UnreachableHost) -> Problem:
     """Add what to do about a host whose SSH server refuses the login. While it responds, it cannot count as lost."""
     problem = replace(problem, remedy=as_sentence(facts.advice), evidence=Evidence.UNREACHABLE_HOST)
     # Do not advise powering the host off if the fault is a jump host's or a mere setting, or if Requorum runs on it.
-    if facts.jump or facts.is_local or facts.accepts_login:
+    if facts.jump or facts.is_local or facts.is_working:
         return problem
     if_broken = f"Rerun once the login works. If the host is broken for good, power it off and {set_lost(facts.name)}."
     return problem.offering(Decisions(lost=(facts.name,)), if_broken)
@@ -215,7 +215,7 @@ def unreachable_host_problem(facts: UnreachableHost, addresses: Collection[str],
         fix_ssh = lines(f"Fix SSH. {as_sentence(facts.advice)}", "Or power the host off.")
         if isinstance(facts, HostWithoutMember):
             fix_ssh = "Stop whatever listens there, or power the host off."
-        summary = f"{failure} Its etcd is still running: {describe_listeners(addresses, survey)}"
+        summary = f"{failure} Its etcd may still be running: {describe_listeners(addresses, survey)}"
         problem = Problem("host-still-running", facts.name, summary, fix_ssh)
         return with_login_advice(problem, facts) if facts.alive else problem
     if facts.alive:
@@ -241,4 +241,4 @@ def _describe_failure(facts: UnreachableHost) -> str:
     if facts.accepts_login:
         return f"Requorum cannot run commands on it ({facts.reason})."
     responder = "Its jump host" if facts.jump else "Its SSH server"
-    return f"{responder} responds, but the login fails ({facts.reason})."
+    return f"{responder} responds, but the login or a command fails ({facts.reason})."

@@ -28,8 +28,7 @@ def variables(survey: Mapping[str, HostFacts | UnreachableHost], host: EtcdHost)
 def _is_declared_harmless(facts: HostFacts | UnreachableHost, launching: Launching) -> bool:
     """Return whether the inventory calls a script of the host's launcher harmless."""
     scripts = set(launching.start_command.split())
-    launcher = launcher_of(facts.conf) if isinstance(facts, HostFacts) else None
-    if launcher:
+    if isinstance(facts, HostFacts) and (launcher := launcher_of(facts.conf)):
         scripts.update(launcher.files)
     return not scripts.isdisjoint(launching.harmless_scripts)
 
@@ -55,13 +54,7 @@ def fits_cluster(peer_urls: Iterable[str], members: Collection[HostFacts]) -> bo
 
 
 def _list_peer_urls(facts: HostFacts) -> set[str]:
-    urls = {url for _, url in facts.conf.initial_cluster}
-    urls.update(facts.conf.peer_urls)
-    for member in facts.api.members.members if facts.api.members else ():
-        urls.update(member.peer_urls)
-    for stored in facts.data.members if facts.data else ():
-        urls.update(stored.peer_urls)
-    return urls
+    return {url for _, url in facts.peers} | set(facts.conf.peer_urls)
 
 
 def _list_peer_addresses(members: Collection[HostFacts], own_names: Iterable[str]) -> set[str]:

@@ -7,9 +7,10 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Literal, final
 
-from requorum.etcd.api.responses import Api, Member
+from requorum.etcd.api.responses import Api, Member, Status
 from requorum.etcd.config.model import EtcdConfig
 from requorum.etcd.restore import Restore
+from requorum.etcd.storage.backend import DbMember
 from requorum.etcd.storage.data_dir import DataDir
 from requorum.etcd.storage.keyless import Keyless
 from requorum.etcd.storage.membership import voters_of
@@ -87,6 +88,8 @@ class HostFacts:
     """The revision of a database that has no WAL; 0 if there is none, or if it was never written to."""
     db_only_index: int = 0
     """The consistent index of that database."""
+    database_damage: str | None = None
+    """What `inspect` finds wrong with the keys of a member that does not serve; None unless it was inspected."""
     keyless: Keyless | None = None
     """The users, roles and leases in its database. They are read only if some member cannot start on its data."""
     forks: Mapping[str, Fork] = field(default_factory=dict)
@@ -115,10 +118,12 @@ class HostFacts:
     """Its stopped member may have v2 keys or users. It is read only for a restore."""
     agreement: Agreement | None = None
     """The healthy members that have the same data as this one; None if they were not compared."""
+    foreign_status: Status | None = None
+    """What has answered at the member's client URL, if that is of another cluster than the host's data."""
     serves_others: bool = False
     """Its member denies Requorum's requests, but is part of a quorum."""
     may_start: bool = False
-    """The run has the steps to start a stopped member. This is set only in the survey that the diagnosis judges."""
+    """The run may start a stopped member. This is set only in the survey that the diagnosis judges."""
     is_disturbed: bool = False
     """A copy of a member is running, and takes that member's connections until it is fenced. It is set like `may_start`."""
     activity: Activity | None = None
@@ -246,6 +251,16 @@ class HostFacts:
         urls = {url for line in in_marker for url in marker.urls_of(line)}
         urls |= {url for m in listed for url in (*m.peer_urls, *m.client_urls)}
         return urls | {url for m in on_disk for url in (*m.peer_urls, *m.client_urls)}
+
+    @property
+    def peers(self) -> list[tuple[str, str]]:
+        """The name and peer URL of each member that this host knows from its settings, its API or its disk."""
+        members: list[Member | DbMember] = list(self.api.members.members if self.api.members else ())
+        members += self.data.members if self.data else ()
+        peers = list(self.conf.initial_cluster)
+        for member in members:
+            peers += [(member.name, url) for url in member.peer_urls]
+        return peers
 
     @property
     def started_since(self) -> bool:

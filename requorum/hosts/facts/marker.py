@@ -191,20 +191,18 @@ class Marker:
         return json.dumps(self._as_dict(), indent=2) + "\n"
 
     def _as_dict(self) -> dict[str, object]:
-        values = {attribute.name: getattr(self, attribute.name) for attribute in fields(self)}
-        data = {
-            attribute.name: values[attribute.name]
-            for attribute in fields(self)
-            if values[attribute.name] != attribute.default
-        }
+        data = {}
+        for attribute in fields(self):
+            if (value := getattr(self, attribute.name)) != attribute.default:
+                data[attribute.name] = value
         if self.found is not None:
             baseline = {**asdict(self.found), "files": dict(self.found.files)}
             data["found"] = {key: value for key, value in baseline.items() if value != {}}
         if self.earlier is not None:
             data["earlier"] = self.earlier._as_dict()
         for name in ("restore", "bump", "database_bump", "decided"):
-            if values[name] is not None:
-                data[name] = {key: value for key, value in asdict(values[name]).items() if value is not None}
+            if name in data:
+                data[name] = {key: value for key, value in asdict(data[name]).items() if value is not None}
         if self.repairs:
             data["repairs"] = [{**asdict(repair), "details": dict(repair.details)} for repair in self.repairs]
         return data

@@ -21,12 +21,16 @@ def is_other_etcd(facts: HostFacts, process: Process) -> bool:
     if facts.advisor.edits_settings and process.belongs_to(facts.unit.runtime.unit):
         return False
     has_own_name = (process.setting("name") or "default") == conf.name
+    # Any etcd can have the default name, so that name counts only while the member's launcher runs something.
+    is_unrelated = not has_own_name or (conf.name == "default" and _is_launcher_idle(facts))
     if not process.uses_data_of(conf):
-        return not has_own_name  # With the member's name, it may have started before `data-dir` was edited.
+        return is_unrelated  # With the member's name, it may have started before `data-dir` was edited.
     if not process.only_open:
         return False  # It has no data open outside the member's directories.
     if process.data_dir:  # Another container may have its own directory at the same path.
-        return not has_own_name and all(file.is_hidden or file.is_deleted for file in process.only_open)
+        if has_own_name and has_deleted_files(process):
+            return False  # These may be the only copy of the member's data.
+        return is_unrelated and all(file.is_hidden or file.is_deleted for file in process.only_open)
 
     # Its arguments name no data directory, so only its open files show which one it uses.
     if data_directory_of(process) in ("", conf.data_dir):
@@ -35,7 +39,13 @@ def is_other_etcd(facts: HostFacts, process: Process) -> bool:
         return _reads_other_file(facts, process)
     # It uses etcd's default directory, NAME.etcd, which a container's volume may have under any name.
     member_may_use_default = facts.image or basename(conf.data_dir) == f"{conf.name}.etcd"
-    return not (has_own_name and member_may_use_default)
+    if has_own_name and member_may_use_default:
+        return is_unrelated and not has_deleted_files(process)
+    return True
+
+
+def _is_launcher_idle(facts: HostFacts) -> bool:
+    return not facts.unit.is_running or facts.unit.sub == "auto-restart"
 
 
 def _reads_other_file(facts: HostFacts, process: Process) -> bool:

@@ -21,6 +21,11 @@ NEEDED = shell_script("hosts/facts/system_directories.sh")
 No output means that the move is safe.
 """
 
+WITHOUT_KEYS = r"""
+without_keys() { sed '/-----BEGIN .*PRIV.* KEY-----/,/-----END .*PRIV.* KEY-----/d' -- "$1" 2>/dev/null; }
+"""
+"""Shell: `without_keys FILE` prints a PEM file without any private key, which must not leave the host."""
+
 
 def is_begun(note: str) -> str:
     """Return a shell test for whether a pending-restart file has its execute bit set, which means that the restart began.

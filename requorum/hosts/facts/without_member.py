@@ -13,6 +13,12 @@ NO_MEMBER = "responds over SSH, but Requorum cannot identify an etcd member on i
 GUARD = "/run/requorum-guard"
 """The directory of the process that keeps the member from running on an emptied host."""
 EMPTIED = "has no etcd data, and its settings are unknown"
+KUBEADM_JOIN = (
+    "To add a reset node again, delete its Node object. Then run this as root on a working control plane node:\n"
+    "  key=$(kubeadm init phase upload-certs --upload-certs | tail -n 1)\n"
+    '  kubeadm token create --print-join-command --certificate-key "$key"\n'
+    "Within two hours, run the `kubeadm join` command that it prints on the reset node."
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -29,6 +35,8 @@ class HostWithoutMember(UnreachableHost):
     """The `member` directories that are left on it."""
     left_behind: tuple[NearbyData, ...] = ()
     """Those of them that have writes which no member has, or that could not be read."""
+    is_reset_node: bool = False
+    """It is a kubeadm node without its files, which only `kubeadm join` can bring back."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -1,4 +1,4 @@
-"""How a host runs etcd: recognize its launcher, read its settings, and stop, fence and start it.
+"""How a host runs etcd: recognize its launcher, and read its state and settings. No I/O.
 
 Only its own file in `kinds` knows a launcher. Other folders ask `HostFacts.advisor` how the runtime behaves.
 """

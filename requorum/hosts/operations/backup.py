@@ -16,7 +16,7 @@ from requorum.hosts.changes.backup import (
     CopyTree,
     RemovePartialCopies,
     SaveSnapshot,
-    snapshot_change,
+    snapshot_provider,
 )
 from requorum.hosts.changes.fetch import FetchTree
 from requorum.hosts.changes.files import RemoveFile, RestoreFile
@@ -228,7 +228,8 @@ def snapshot_copy(facts: HostFacts, paths: BackupPaths, when: str) -> Copy:
 def save_snapshot(facts: HostFacts, paths: BackupPaths, when: str) -> list[Change]:
     """Have etcd save a snapshot. A platform on the host may supply its own way of doing that."""
     label, place, size = snapshot_copy(facts, paths, when)
-    save = snapshot_change(facts, str(place))
+    provider = snapshot_provider(facts)
+    save = provider.save_snapshot(facts, str(place)) if provider else SaveSnapshot(facts.name, str(place))
     if isinstance(save, SaveSnapshot):
         save = replace(save, size=size, saves_status=True)
     return [save, *fetch_copy(facts, place, label, paths, size)]

@@ -26,8 +26,8 @@ from requorum.hosts.diagnosis.preflight.requirements import denied_directories, 
 from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.facts.machine.system import COPY_PREFIX
 from requorum.hosts.launchers.facts.process import Process
-from requorum.hosts.launchers.runtimes.registry import runtime_of
 from requorum.hosts.operations.backup import BackupPaths
+from requorum.hosts.runtimes.registry import runtime_of
 from requorum.run.change import Change
 from requorum.run.unknown import MissingFactError
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from requorum.hosts.facts.host import HostFacts
-from requorum.hosts.launchers.runtimes.registry import runtime_of
+from requorum.hosts.runtimes.registry import runtime_of
 from requorum.run.change import Change
 
 

@@ -18,7 +18,7 @@ from requorum.hosts.facts.client_host import AnyFacts
 from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.facts.marker import Baseline, Marker, id_of, line_of
 from requorum.hosts.facts.pki import certificate_requests
-from requorum.hosts.launchers.runtimes.registry import runtime_of
+from requorum.hosts.runtimes.registry import runtime_of
 from requorum.run.change import Change
 
 

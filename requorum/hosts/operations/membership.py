@@ -96,6 +96,11 @@ def remove_all_but_itself(facts: HostFacts) -> list[Change]:
     return remove(facts, [m for m in facts.members if m.id != facts.member_id])
 
 
+def correct_peer_urls(through: HostFacts, moved: Collection[HostFacts]) -> list[Change]:
+    """List a member, and those whose hosts have moved, with the peer URLs that they advertise."""
+    return [*release_peer_urls(through, moved), *update_peer_urls(through), *update_moved_members(through, moved)]
+
+
 def update_peer_urls(facts: HostFacts) -> list[Change]:
     """Set the member's listed peer URLs to the advertised ones. A forced start can leave `http://localhost:2380` there.
 

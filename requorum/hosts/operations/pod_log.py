@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from requorum.hosts.changes.fetch import FetchTree
 from requorum.hosts.facts.host import HostFacts
-from requorum.hosts.launchers.runtimes.registry import runtime_of
 from requorum.hosts.operations.backup import BackupPaths
+from requorum.hosts.runtimes.registry import runtime_of
 from requorum.run.change import Change
 
 

@@ -2,8 +2,7 @@
 
 from __future__ import annotations
 
-from requorum.hosts.changes.guard import EndGuard, StartGuard
-from requorum.hosts.changes.without_member import RunStopCommand
+from requorum.hosts.changes.guard import EndGuard, RunStopCommand, StartGuard
 from requorum.hosts.facts.without_member import EmptiedHost, HostWithoutMember
 from requorum.run.change import Change
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import math
+from contextlib import suppress
 from pathlib import PurePosixPath
 from typing import Literal
 
@@ -16,19 +17,28 @@ from requorum.hosts.recovery.backups.member_copies import verified_revision
 from requorum.hosts.recovery.fixtures.client_host import ClientHost
 from requorum.hosts.recovery.fixtures.cluster import Cluster, EtcdMember, discard_advice
 from requorum.hosts.recovery.host import Host
+from requorum.hosts.recovery.joins.stale_members import check_quorum_still_lost
+from requorum.plugin.steps.assertions import require
 from requorum.plugin.steps.step import note, note_each, record_backup
-from requorum.run.executor import Executor
-
-COPY_ADVICE = (
-    "Check the free space on the host and on the control node:\ndf -h\n"
-    "Free space or set another `backup.directory`. If only the download fails, set `backup.fetch: false`. Then rerun."
-)
+from requorum.remote import RemoteError
+from requorum.run.executor import ChangeStoppedError, Executor
 
 
 def copy_data(executor: Executor, host: Host, cluster: Cluster) -> None:
     """Copy the data directory on its host, and have the copy fetched before the run ends."""
     executor.apply(operations.backup.back_up_data(host.facts, cluster.backup.on_host))
     fetch_later(executor, cluster.run, host.name, operations.backup.data_copies(host.facts, cluster.backup))
+
+
+def copy_data_without_quorum(executor: Executor, host: Host, cluster: Cluster) -> None:
+    """Like `copy_data`. If the copy fails because the quorum has returned and etcd writes again, report that."""
+    try:
+        copy_data(executor, host, cluster)
+    except ChangeStoppedError:
+        with suppress(RemoteError):  # The failure itself matters more.
+            if not host.etcd.surveyed.api.is_healthy and host.etcd.read_facts("api").api.is_healthy:
+                require(check_quorum_still_lost(cluster, "The data could not be copied, and etcd serves again."))
+        raise
 
 
 def check_copy_intact(host: Host, backup: PurePosixPath) -> list[Problem]:

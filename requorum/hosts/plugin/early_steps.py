@@ -67,11 +67,12 @@ def _leading_steps(config: pytest.Config, run: Run) -> Iterator[tuple[Callable[.
     functions = [
         function for file in import_runbook(config) for name, function in vars(file).items() if name.startswith("test_")
     ]
-    first_site = min((step.number for step in run.local_state.get(SiteSteps) or ()), default=float("inf"))
-    for function in sorted(functions, key=lambda function: getattr(function, ATTRIBUTE).number):
+    site_steps = run.local_state.get(SiteSteps) or ()
+    for function in sorted(functions, key=lambda function: getattr(function, ATTRIBUTE).position):
         step: Step = getattr(function, ATTRIBUTE)
         if hosts := [str(host) for host in targets(run, step)]:
-            if not (step.read_only and step.blocks) or step.number > first_site:
+            follows_site_step = any(site.position < step.position for site in site_steps)
+            if not (step.read_only and step.blocks) or follows_site_step:
                 return
             yield function, hosts
 

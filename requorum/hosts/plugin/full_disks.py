@@ -13,6 +13,7 @@ from requorum.hosts.recovery.run import Run
 from requorum.offline.local_disk import measure_locally
 from requorum.remote import CONTROL_NODE_LABEL, RemoteError
 from requorum.remote.probes import disk
+from requorum.run.copies import find_existing
 
 STATE_PATHS = ("/run", "/var/lib")
 """Where a recovery keeps its own files on every host."""
@@ -38,6 +39,8 @@ def find(run: Run, host: str, error_text: str) -> FullDisks:
     full = {name: result for name, result in results.items() if result}
     if measure_locally(run.folder).is_full:
         full[CONTROL_NODE_LABEL] = [str(run.folder)]
+    elif run.places and measure_locally(find_existing(run.backup_folder)).is_full:
+        full[CONTROL_NODE_LABEL] = [str(run.backup_folder)]
     if full:
         lines = [f"The disk for {', '.join(result)} on {name} is full." for name, result in full.items()]
         return FullDisks("\n".join(lines), _advice(full))

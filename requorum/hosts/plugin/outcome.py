@@ -9,25 +9,47 @@ from requorum.common.problems import describe_by_host, introduce
 from requorum.hosts.diagnosis.verdict.members import may_join
 from requorum.hosts.diagnosis.verdict.postponed import FENCE, JOIN, Postponed, left_out_hosts
 from requorum.hosts.diagnosis.verdict.result import HostDiagnosis
-from requorum.hosts.facts.without_member import GUARD, NO_MEMBER, EmptiedHost, HostWithoutMember
+from requorum.hosts.facts.without_member import GUARD, KUBEADM_JOIN, NO_MEMBER, EmptiedHost, HostWithoutMember
 from requorum.hosts.procedures.registry import Procedures
 from requorum.hosts.recovery.run import Run
 from requorum.hosts.survey.questions import advise_completion
-from requorum.inventory.amend import advise_hosts_block
+from requorum.inventory.amend import advise_hosts_block, advise_retirement
 from requorum.inventory.model import Launching
 from requorum.plugin.outcome import RERUN
 from requorum.plugin.output.layout import sentence, unique
 from requorum.run.diagnosis import Diagnosis
 from requorum.run.roles import CONTROL_NODE
 from requorum.run.unknown import UnreachableHost
+from requorum.run.verdict import Verdict
 
 _THEN_RERUN = "Then run the same command again."
 
 
 def describe_unfenced(run: Run, final: HostDiagnosis) -> list[str]:
-    """Return a warning about removed members that came back during the recovery, too late to be fenced."""
+    """Return a warning about the hosts of removed members that may be up, and that this run could not fence."""
+    if not Procedures(run).leading.must_end_serving or run.request.undelete:
+        return []
+    return [*_describe_late(run, final), *_describe_inaccessible(run, final.inaccessible)]
+
+
+def _describe_inaccessible(run: Run, hosts: Sequence[UnreachableHost]) -> list[str]:
+    if not hosts:
+        return []
+    names = [host.name for host in hosts]
+    return [
+        f"{short_names(names, run)} {_is_or_are(names)} outside the cluster and NOT FENCED, as far as Requorum can tell.",
+        "If etcd starts there with old data, it could form a second cluster.",
+        *(f"{short_names([host.name], run)} could not be inspected: {sentence(host.reason)}" for host in hosts),
+        *unique(sentence(host.advice) for host in hosts),
+        _THEN_RERUN,
+        advise_retirement(run.inventory, names),
+    ]
+
+
+def _describe_late(run: Run, final: HostDiagnosis) -> list[str]:
+    """Return the removed members that came back during the recovery, too late to be fenced."""
     late = [name for name in final.unfenced if name not in run.reached]
-    if not late or not Procedures(run).leading.must_end_serving:
+    if not late:
         return []
     advice = ["Run the same command again at once. It starts by fencing."] if final.may_continue else final.advice
     return [f"Back with old data and NOT FENCED: {short_names(late, run)}.", *advice]
@@ -67,26 +89,28 @@ def describe_awaited(run: Run, final: Diagnosis, missing: Sequence[str]) -> list
     rejoin = run.inventory.etcd.rejoin
     excluded = [name for name in missing if rejoin is not None and name not in rejoin]
     explained = {*excluded, *(name for name in left_out_hosts(run.current_diagnosis) if may_join(run.inventory, name))}
+    if isinstance(final, HostDiagnosis):
+        explained.update(host.name for host in final.inaccessible)  # See `describe_unfenced`.
     lines = _describe_left_out(run)
     if lines:
         lines.append(_THEN_RERUN)
     away = []
     emptied = []
+    reset = []
     lost = list(filter(run.inventory.consent.keeps_stopped, missing))
     for name in (*(name for name in missing if name not in explained), *run.unreachable_client_hosts):
         host = run.all_hosts.get(name)
         again = "the command without `--lost`" if name in lost else "the same command again"
         if name in lost and name in run.reached and name not in run.current_diagnosis.plan(Postponed).hosts(FENCE):
-            lines.append(
-                f"{short_names([name], run)} is declared lost and stays fenced. "
-                f"If it is retired, remove it from the inventory. To let it join, run {again}."
-            )
+            lines.append(f"{short_names([name], run)} is declared lost and stays fenced. To let it join, run {again}.")
+        elif isinstance(host, HostWithoutMember) and host.is_reset_node:
+            reset.append(name)
         elif isinstance(host, EmptiedHost) and name not in lost:
             emptied.append(host)
         elif isinstance(host, HostWithoutMember) and host.folders:
             lines += [
                 f"{short_names([name], run)} is NOT FENCED, and still has its old data in {', '.join(host.folders)}.",
-                "Keep etcd from starting there, also at boot. If the host is retired, remove it from the inventory.",
+                "Keep etcd from starting there, also at boot.",
                 f"To let it join, restore or correct its definition of etcd, and run {again}.",
             ]
         elif isinstance(host, HostWithoutMember):
@@ -102,6 +126,8 @@ def describe_awaited(run: Run, final: Diagnosis, missing: Sequence[str]) -> list
             lines += [sentence(host.advice), f"Then run {again}."]
         else:
             away.append(name)
+    if reset:
+        lines += [f"{short_names(reset, run)} {_is_or_are(reset)} no longer in the cluster.", KUBEADM_JOIN]
     if away:
         command = "the command without `--lost`" if set(away) & set(lost) else "the same command"
         lines.append(f"Run {command} when {short_names(away, run)} {_is_or_are(away)} back.")
@@ -109,6 +135,10 @@ def describe_awaited(run: Run, final: Diagnosis, missing: Sequence[str]) -> list
         lines.append(f"`rejoin` in the inventory excludes {short_names(excluded, run)}.")
     if emptied:
         lines += _describe_emptied(run, emptied)
+    retired = set(final.missing) - explained - {host.name for host in emptied}
+    # A degraded cluster may still list these hosts' members.
+    if final.verdict is not Verdict.DEGRADED and (retirement := advise_retirement(run.inventory, retired)):
+        lines.append(retirement)
     return lines
 
 

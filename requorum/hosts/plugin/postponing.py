@@ -28,9 +28,11 @@ from requorum.hosts.diagnosis.verdict.postponed import (
     with_postponed,
 )
 from requorum.hosts.recovery.fixtures.cluster import EtcdMember
+from requorum.hosts.recovery.joins.emptied import LEARNING_STEP
 from requorum.hosts.recovery.roles import Role
 from requorum.hosts.recovery.run import Run
 from requorum.plugin.output.layout import sentence, unique
+from requorum.plugin.scheduling.ordering import is_after
 from requorum.plugin.steps.definition import Step
 from requorum.plugin.steps.failure import Failure
 from requorum.plugin.steps.step import FIX_AND_RERUN, INSPECT_HOST
@@ -39,17 +41,15 @@ from requorum.remote import RemoteError
 LEFT_OUT = "The host is left out."
 LEFT_UNDONE = "This is left for a later run."
 
-# Every runbook has these numbers, because site steps refer to them.
-_GUARDING_STEP = 12
+_GUARDING_STEP = "test_can_be_changed"
 """It refuses what would hide a host's data or defeat its fence. The diagnosis has taken its other findings away."""
-_FENCING_STEPS = (22, 30)
-_LAUNCHER_TRIAL = 30.1
+_FENCING_STEPS = ("test_fence_emptied", "test_fence")
+_LAUNCHER_TRIAL = "test_try_fence"
 """It shows whether the launcher deletes data. The members with data usually have the same launcher."""
-_MEMBER_CERTIFYING_STEP = 30.55
-_CERTIFYING_STEP = 47.6
+_MEMBER_CERTIFYING_STEP = "test_replace_certificates"
+_CERTIFYING_STEP = "test_issue_joiner_certificates"
 """Only a join needs it. Its host is fenced by then, and any data there has been backed up."""
-_FIRST_JOINING_STEP = 50
-_FINISHING_STEP = 79
+_FINISHING_STEP = "test_remove_marker"
 """It removes the markers, after which no run would return to the work for a client."""
 
 _CLIENT_SUBJECTS: dict[str, str] = {
@@ -71,24 +71,24 @@ def find_subject(run: Run, step: Step, host: str, failure: Failure) -> str:
     diagnosis = run.current_diagnosis
     if not step.blocks or not run.acts or diagnosis.restore or diagnosis.rollback:
         return ""
-    is_delaying_writes = _is_outage(run) and step.number < _FIRST_JOINING_STEP
+    is_delaying_writes = _is_outage(run) and not is_after(step, LEARNING_STEP)
     if step.on in _CLIENT_SUBJECTS:
         is_needed = _KEEPS_SURVIVOR_DOWN in failure.codes
         return _CLIENT_SUBJECTS[step.on] if is_delaying_writes and not is_needed else ""
     if step.on == Role.CA_HOSTS:  # The CA's backup is needed only before it signs.
         return Role.CA_HOSTS.value if is_delaying_writes and not run.orders() else ""
-    if step.number == _CERTIFYING_STEP:
+    if step.name == _CERTIFYING_STEP:
         return JOIN
-    if step.number == _MEMBER_CERTIFYING_STEP and can_start_without(diagnosis, run.reached, host):
+    if step.name == _MEMBER_CERTIFYING_STEP and can_start_without(diagnosis, run.reached, host):
         return JOIN
     # Any other step can be postponed only on a host that has no data.
     if host not in run.reached or not is_dataless(diagnosis, run.reached[host]):
         return ""
-    if step.number in (_GUARDING_STEP, _LAUNCHER_TRIAL) or step.on == Role.KUBERNETES:
+    if step.name in (_GUARDING_STEP, _LAUNCHER_TRIAL) or step.on == Role.KUBERNETES:
         return ""
     if not is_delaying_writes and host not in left_out_hosts(diagnosis):
         return ""
-    return FENCE if step.number in _FENCING_STEPS else JOIN
+    return FENCE if step.name in _FENCING_STEPS else JOIN
 
 
 def postpone(run: Run, step: Step, host: str, failure: Failure) -> str:
@@ -111,14 +111,14 @@ def find_reason_to_skip(run: Run, step: Step, host: str) -> str:
     postponed = run.current_diagnosis.plan(Postponed)
     if step.on in _CLIENT_SUBJECTS:
         return LEFT_UNDONE if host in postponed.hosts(_CLIENT_SUBJECTS[step.on]) else ""
-    if step.number == _FINISHING_STEP and postponed.beside_etcd:
+    if step.name == _FINISHING_STEP and postponed.beside_etcd:
         return LEFT_UNDONE
     if host not in postponed.hosts(JOIN, FENCE):
         return ""
-    if step.number == _LAUNCHER_TRIAL:  # Without a fence, the trial would really start etcd.
+    if step.name == _LAUNCHER_TRIAL:  # Without a fence, the trial would really start etcd.
         return LEFT_OUT if host in postponed.hosts(FENCE) else ""
     # The host still needs its marker and its fence, and its control plane still uses the cluster.
-    is_still_needed = step.number in _FENCING_STEPS or step.on in (Role.AFFECTED, Role.OTHERS, Role.KUBERNETES)
+    is_still_needed = step.name in _FENCING_STEPS or step.on in (Role.AFFECTED, Role.OTHERS, Role.KUBERNETES)
     return "" if is_still_needed else LEFT_OUT
 
 

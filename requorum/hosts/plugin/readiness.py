@@ -1,16 +1,23 @@
-"""`--preconditions` on a healthy cluster: run each step once for every assumed outage in which its host takes part."""
+"""`--preconditions` on a healthy cluster: run each step once for every assumed outage in which its host takes part.
+
+Any member may be the survivor or a joiner one day, so there is one assumed outage per member. Only the diagnosis is
+assumed: the steps still read the real hosts.
+"""
 
 from __future__ import annotations
 
 import inspect
+from collections.abc import Collection
 from contextlib import suppress
+from dataclasses import replace
 
 import pytest
 
+from requorum.hosts.diagnosis.verdict.members import may_join
 from requorum.hosts.diagnosis.verdict.result import HostDiagnosis
-from requorum.hosts.recovery.readiness import assumed_outages, describe_outage
 from requorum.hosts.recovery.roles import Role
 from requorum.hosts.recovery.run import Run
+from requorum.inventory import Inventory
 from requorum.plugin.steps.definition import ATTRIBUTE, Step
 from requorum.plugin.steps.step import StepSkippedError, current_step, note
 from requorum.run.deferred import NO_PRECONDITIONS, DeferredError
@@ -23,6 +30,8 @@ _SITUATIONS: dict[str, str] = {
     Role.HAS_CERTIFICATE_REQUESTS: "needs a host without certificates",
 }
 """The roles that only some outages give to a host, and why their steps are deferred."""
+_SMALLEST_WITH_SPARE = 3
+"""The fewest members that keep their quorum when one fails."""
 
 
 def hosts(run: Run, step: Step) -> list[str]:
@@ -39,10 +48,33 @@ def _needs_no_outage(step: Step) -> bool:
     return Verdict.HEALTHY in step.when and step.on == Role.CONTROL_NODE
 
 
+def _assumed_outages(inventory: Inventory, healthy: HostDiagnosis, reached: Collection[str]) -> list[HostDiagnosis]:
+    """Return a loss of quorum with each member as the survivor, followed by the failure of each single member."""
+    members = healthy.members
+
+    def outage(verdict: Verdict, remaining: tuple[str, ...]) -> HostDiagnosis:
+        others = tuple(name for name in reached if name not in remaining)
+        joiners = tuple(name for name in others if may_join(inventory, name))
+        missing = tuple(name for name in inventory.host_names if name not in (*remaining, *joiners))
+        roles = replace(healthy, survivor=remaining[0], members=remaining, others=others, joiners=joiners)
+        return replace(roles, verdict=verdict, missing=missing)
+
+    outages = [outage(Verdict.LOST, (name,)) for name in members]
+    if len(members) >= _SMALLEST_WITH_SPARE:
+        outages += [outage(Verdict.DEGRADED, members[i + 1 :] + members[:i]) for i in range(len(members))]
+    return outages
+
+
+def _describe_outage(outage: HostDiagnosis) -> str:
+    if outage.verdict is Verdict.LOST:
+        return f"Assuming that quorum is lost and {outage.survivor} is the survivor."
+    return f"Assuming that {', '.join(outage.others)} has failed and the cluster has quorum."
+
+
 def _outages(run: Run, step: Step) -> list[tuple[HostDiagnosis, tuple[str, ...]]]:
     """Return the outages in which a step runs, each with its hosts. Lost quorum asks the most, so it is preferred."""
     outages = []
-    for outage in assumed_outages(run.inventory, run.current_diagnosis, run.reached):
+    for outage in _assumed_outages(run.inventory, run.current_diagnosis, run.reached):
         verdicts = {Verdict.LOST} if outage.verdict is Verdict.LOST else set(Verdict) - {Verdict.LOST, Verdict.RESTORE}
         with run.assuming(outage):
             if step.when & verdicts and (names := run.hosts(step.on)):
@@ -75,7 +107,7 @@ class ReadinessRunner:
             evaluate()
         elif outages := [outage for outage, names in _outages(self._run, step) if context.host in names]:
             for outage in outages:
-                note(describe_outage(outage), topic="assumption")
+                note(_describe_outage(outage), topic="assumption")
                 with self._run.assuming(outage):
                     evaluate()
         else:

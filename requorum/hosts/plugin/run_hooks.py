@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import signal
+import threading
 from collections.abc import Sequence
 from contextlib import suppress
 from typing import cast
@@ -13,16 +15,17 @@ from requorum.hosts.diagnosis.verdict.result import HostDiagnosis
 from requorum.hosts.facts.without_member import NO_MEMBER, HostWithoutMember, hosts_without_member
 from requorum.hosts.plugin import early_steps as early
 from requorum.hosts.plugin import outcome, postponing, steps, survey
-from requorum.hosts.plugin.fetching import finish_fetching
 from requorum.hosts.plugin.readiness import ReadinessRunner
 from requorum.hosts.procedures.registry import Procedures
 from requorum.hosts.recovery import locks, waits
 from requorum.hosts.recovery.background import Background
-from requorum.hosts.recovery.backups.fetch import BackgroundFetch
+from requorum.hosts.recovery.backups.fetch import BackgroundFetch, count_fetched_bytes
 from requorum.hosts.recovery.joins.emptied import add_learned_joiners, find_late_hosts
 from requorum.hosts.recovery.run import Run
 from requorum.hosts.storage import wal_cache
 from requorum.hosts.survey.describe import describe_commands
+from requorum.plugin import signals
+from requorum.plugin.output.layout import labelled
 from requorum.plugin.output.screen import Write
 from requorum.plugin.run_hooks import RunHooks
 from requorum.plugin.steps.definition import Step
@@ -31,6 +34,9 @@ from requorum.run.description import Item
 from requorum.run.diagnosis import Diagnosis
 from requorum.run.unknown import UnreachableHost
 
+QUIET_SECONDS = 1.0
+"""A shorter wait for the fetches is not announced."""
+
 
 class HostRunHooks(RunHooks):
     def __init__(self, run: Run) -> None:
@@ -38,6 +44,9 @@ class HostRunHooks(RunHooks):
 
     def register_plugins(self, config: pytest.Config) -> None:
         config.pluginmanager.register(ReadinessRunner(self._run))
+
+    def count_fetched_bytes(self) -> int:
+        return count_fetched_bytes(self._run)
 
     def run_early_steps(self, config: pytest.Config) -> bool:
         return early.run_early_steps(config, self._run)
@@ -48,8 +57,8 @@ class HostRunHooks(RunHooks):
             run.resource(BackgroundFetch, BackgroundFetch).start()
 
     def prepare_step(self, step: Step, host: str) -> str:
-        add_learned_joiners(self._run, step.number)
-        if host in find_late_hosts(self._run, step.number, step.on):
+        add_learned_joiners(self._run, step)
+        if host in find_late_hosts(self._run, step):
             return postponing.LEFT_OUT
         return postponing.find_reason_to_skip(self._run, step, host)
 
@@ -119,3 +128,29 @@ class HostRunHooks(RunHooks):
 
     def describe_dangers(self, final: Diagnosis) -> list[str]:
         return [*outcome.describe_unfenced(self._run, cast(HostDiagnosis, final)), *outcome.describe_undone(self._run)]
+
+
+def finish_fetching(background: BackgroundFetch, write: Write) -> None:
+    """Wait for the pending fetches, unless Ctrl-C or SIGTERM skips them, and name the backups that are only on their hosts."""
+    skipped = threading.Event()
+    previous = {number: signal.getsignal(number) for number in signals.NUMBERS}
+    for number in signals.NUMBERS:
+        if number != signal.SIGHUP or previous[number] is not signal.SIG_IGN:
+            signal.signal(number, lambda *_: skipped.set())
+    try:
+        if not signals.terminated.is_set() and not background.finish(QUIET_SECONDS) and not skipped.is_set():
+            write(labelled("waiting", "Fetching the backups before the run ends. Press Ctrl-C to skip that."), "")
+            while not (background.finish(0.1) or skipped.is_set()):
+                continue
+        background.close()
+    finally:
+        for number, handler in previous.items():
+            signal.signal(number, handler)
+    if left := background.unfetched():
+        places = (f"{backup.host}:{backup.place}" for backup in left)
+        write(
+            labelled(
+                "warning", "These backups are only on their hosts. A rerun fetches them, or a newer snapshot:", *places
+            ),
+            "",
+        )

@@ -14,6 +14,7 @@ from requorum.hosts.plugin import full_disks
 from requorum.hosts.recovery.run import Run
 from requorum.plugin.output.layout import unique
 from requorum.plugin.steps.failure import Failure
+from requorum.plugin.steps.step import FIX_AND_RERUN, INSPECT_HOST
 from requorum.remote import RemoteError
 from requorum.run.verdict import Verdict
 
@@ -63,11 +64,8 @@ def with_recurring_causes(failure: Failure, run: Run) -> Failure:
             ended = replace(facts, ending=run.surveyor.ending(facts))
             hints = hints_of(ended)
             if hints and ended.ending and ended.ending.at > facts.machine.clock:
-                details = unique(
-                    [*failure.details, f"etcd on {name} has ended during this run.", describe_ending(ended)]
-                )
-                next_steps = unique([*(hint.remedy for hint in hints), *failure.next_steps])
-                failure = replace(failure, details=details, next_steps=next_steps)
+                details = [f"etcd on {name} has ended during this run.", describe_ending(ended)]
+                failure = _with_cause(failure, details, [hint.remedy for hint in hints])
     return failure
 
 
@@ -76,6 +74,10 @@ def with_full_disks(failure: Failure, run: Run) -> Failure:
     if {"data-no-space", "backup-no-space"} & set(failure.codes):  # These say more precisely what is missing.
         return failure
     full = full_disks.find(run, failure.host, failure.found)
-    details = unique([*failure.details, full.description])
-    next_steps = unique([full.advice, *failure.next_steps])
-    return replace(failure, details=details, next_steps=next_steps)
+    return _with_cause(failure, [full.description], [full.advice]) if full.description else failure
+
+
+def _with_cause(failure: Failure, details: list[str], remedies: list[str]) -> Failure:
+    """Add an observed cause. Its remedies come first, and the failure no longer says that no cause is known."""
+    further = (FIX_AND_RERUN if advice == INSPECT_HOST else advice for advice in failure.next_steps)
+    return replace(failure, details=unique([*failure.details, *details]), next_steps=unique([*remedies, *further]))

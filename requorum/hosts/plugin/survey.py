@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from requorum.etcd.alarms import describe_alarms
+from requorum.hosts.diagnosis.hazards.other_process import other_processes
 from requorum.hosts.diagnosis.preflight.running import is_in_quorum
 from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.facts.restore import has_restored_data
@@ -109,14 +111,26 @@ def _etcd_state(facts: HostFacts) -> str:
     if status is not None and status.is_learner:
         return "learner"
     if facts.api.is_healthy:
-        return "healthy"
+        return describe_alarms(status.errors if status else ()) or "healthy"
     if is_in_quorum(facts) or facts.serves_others:
         return "in quorum"
-    if facts.processes:
+    if len(facts.processes) > len(other_processes(facts)):
         return "unhealthy"
     if facts.fenced:
         return "fenced"
-    return {"failed": "failed", "activating": "restarting"}.get(facts.unit.active, "stopped")
+    if facts.unit.active == "activating":
+        return "restarting" if _was_seen_restarting(facts) else "not running"
+    if facts.unit.runtime.runs_at_boot and facts.unit.runtime.node in ("inactive", "failed"):
+        return "kubelet is down"
+    return "failed" if facts.unit.active == "failed" else "stopped"
+
+
+def _was_seen_restarting(facts: HostFacts) -> bool:
+    """Return whether etcd's starter restarts it. A unit or a pod is also `activating` before its first start."""
+    if facts.unit.sub == "auto-restart":
+        return True
+    ending = facts.ending
+    return ending is not None and (ending.times > 1 or ending.restarts > 0)
 
 
 def _data_state(facts: HostFacts, is_stale: bool) -> str:

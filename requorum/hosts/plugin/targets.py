@@ -23,7 +23,7 @@ def targets(run: Run, step: Step) -> list[object]:
     if run.mode != "checks":
         if not applies or not (run.acts or step.on == Role.CONTROL_NODE):
             return []
-        return [*run.hosts(step.on), *find_late_hosts(run, step.number, step.on)]
+        return [*run.hosts(step.on), *find_late_hosts(run, step)]
     reason = missing_quorum(run, step.when)
     if not applies and not reason:
         return []

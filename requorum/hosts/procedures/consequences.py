@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Collection, Iterator, Sequence
 
 from requorum.common import invocation
 from requorum.common.wording import Routine
@@ -12,14 +12,21 @@ from requorum.hosts.diagnosis.verdict.dataless import is_fence_unwritable
 from requorum.hosts.diagnosis.verdict.postponed import left_out_hosts
 from requorum.hosts.diagnosis.verdict.result import HostDiagnosis
 from requorum.hosts.diagnosis.verdict.unstarted import describe_unstarted
-from requorum.hosts.facts.without_member import EMPTIED, NO_MEMBER, emptied_hosts, hosts_without_member
-from requorum.hosts.procedures.companions import describe_companions, find_stopped_hosts
+from requorum.hosts.facts.host import HostFacts
+from requorum.hosts.facts.without_member import (
+    EMPTIED,
+    NO_MEMBER,
+    HostWithoutMember,
+    emptied_hosts,
+    hosts_without_member,
+)
 from requorum.hosts.procedures.restart_order import Moment, can_spare_a_member
 from requorum.hosts.recovery.joins.emptied import find_hosts_to_learn
 from requorum.hosts.recovery.roles import Role
 from requorum.hosts.recovery.run import Run
-from requorum.run.description import PROTECTION, REASON, REVISION, Item
+from requorum.run.description import COMPANIONS, PROTECTION, REASON, REVISION, Item
 from requorum.run.patroni.plan import PatroniPlan
+from requorum.run.verdict import Verdict
 
 FENCE_NOTICE = Routine("etcd will stay stopped there, even across reboots, until the host rejoins.")
 
@@ -49,7 +56,7 @@ def host_changes(run: Run) -> Iterator[Item]:
     yield from _moves(run)
     yield from _joins(run, run.current_diagnosis)
     yield from _runtime_changes(run)
-    yield from describe_companions(run, find_stopped_hosts(run))
+    yield from describe_companions(run, _find_stopped_hosts(run))
 
 
 def no_return_notice(what: str, *, has_site_steps: bool) -> str:
@@ -92,7 +99,7 @@ def _other_cluster(diagnosis: HostDiagnosis) -> Iterator[Item]:
 
 
 def _exclusions(run: Run, diagnosis: HostDiagnosis) -> Iterator[Item]:
-    to_fence = [name for name in diagnosis.others if not _is_fenced(run, name)]
+    to_fence = [name for name in diagnosis.others if not run.is_fenced(name)]
     to_stop = [
         name for name in to_fence if name in left_out_hosts(diagnosis) and is_fence_unwritable(run.reached[name])
     ]
@@ -163,7 +170,7 @@ def _stale_members(run: Run, diagnosis: HostDiagnosis) -> Iterator[Item]:
                              "reported, not merged."),
         (emptied, "Emptied", "etcd started there by itself and contains no data."),
     ):  # fmt: skip
-        first = "" if all(_is_fenced(run, name) for name in hosts) else " Fencing will come first."
+        first = "" if all(run.is_fenced(name) for name in hosts) else " Fencing will come first."
         yield from about(hosts, label, text + first)
 
 
@@ -173,10 +180,6 @@ def _moves(run: Run) -> Iterator[Item]:
         if move and (move.old or name not in run.current_diagnosis.other_cluster):
             edit = " Its settings will be edited." if move.settings else ""
             yield "Address", f"{name}. Its member will move {move.route}.{edit}"
-
-
-def _is_fenced(run: Run, name: str) -> bool:
-    return name in run.reached and run.reached[name].fenced
 
 
 def _joins(run: Run, diagnosis: HostDiagnosis) -> Iterator[Item]:
@@ -212,3 +215,25 @@ def _runtime_changes(run: Run) -> Iterator[Item]:
     disabled = [name for name, unit in units.items() if unit.file_state == "disabled" and unit.runtime.runs_at_boot]
     names = ", ".join(sorted({units[name].runtime.short for name in disabled}))
     yield from about(disabled, "At boot", f"The unit {names} is disabled there and will be enabled.")
+
+
+def describe_companions(run: Run, hosts: Collection[str]) -> Iterator[Item]:
+    """Yield what else stops on the hosts whose etcd is stopped or restarted. Hosts with the same programs share an item."""
+    hosts_by_programs: dict[tuple[str, ...], list[str]] = {}
+    for name, facts in run.survey.items():
+        if name in hosts and isinstance(facts, HostFacts | HostWithoutMember) and facts.companions:
+            hosts_by_programs.setdefault(facts.companions, []).append(name)
+    for programs, names in hosts_by_programs.items():
+        yield COMPANIONS, f"{', '.join(names)}. Stopping etcd there also stops {', '.join(programs)}."
+
+
+def _find_stopped_hosts(run: Run) -> set[str]:
+    """Return the hosts on which a recovery or a restore stops or restarts etcd."""
+    diagnosis = run.current_diagnosis
+    hosts = {*hosts_without_member(run.survey), *diagnosis.joiners}
+    for role in (Role.OTHERS, Role.STALE_MEMBERS, Role.EMPTIED, Role.RESTORED, Role.BUMPED, Role.PROBED_MEMBERS):
+        hosts.update(run.hosts(role))
+    survivor = run.reached.get(diagnosis.survivor)
+    if survivor and (diagnosis.verdict is Verdict.LOST or survivor.forced):
+        hosts.add(survivor.name)
+    return hosts

@@ -33,9 +33,9 @@ from typing import NamedTuple
 from requorum.common.consent import LossKind
 from requorum.common.decisions import UNDECIDED
 from requorum.common.problems import Problem
+from requorum.common.request import Request
 from requorum.common.wording import lines
 from requorum.hosts.diagnosis.client_hosts import add_client_hosts
-from requorum.hosts.diagnosis.manual_edits import check_runbook_knows_runtime
 from requorum.hosts.diagnosis.unknown_facts import check_known_for_renewal, describe_unknown_facts
 from requorum.hosts.diagnosis.verdict.data_loss import with_missing_evidence, with_outvoted_hosts
 from requorum.hosts.diagnosis.verdict.diagnose import diagnose
@@ -56,6 +56,7 @@ from requorum.hosts.recovery.backups.fetch import check_reports_location
 from requorum.hosts.recovery.run import Login, Run
 from requorum.hosts.survey.authentication import LoginCheck
 from requorum.offline.backups.snapshot_file import read_users
+from requorum.run.advice import Trial
 from requorum.run.causes import Repairable
 from requorum.run.diagnosis import ChosenForce
 from requorum.run.outlook import add_decisions
@@ -91,11 +92,11 @@ def decide(run: Run, verdict: HostDiagnosis, notes: Sequence[str] = ()) -> HostD
     if run.request.renew_certificates and not diagnosis.down:
         diagnosis = diagnosis.refused(check_known_for_renewal(run.reached.values()))
     # This may drop all problems so far. One that has to be reported in any case is added below it.
-    diagnosis = _refuse_missing_steps(run, diagnosis)
+    diagnosis = _refuse_unknown_repairs(run, diagnosis)
     diagnosis = diagnosis.refused(check_reports(run), first=True)
 
     # The outlook tells how to get past the problems, so it needs all of them.
-    diagnosis = _add_outlook(run, diagnosis, login.denials)
+    diagnosis = advise(run, diagnosis, login.denials)
     if run.mode == "checks":
         diagnosis = diagnosis.with_plan(Repairable(repairable_faults(run.with_diagnosis(diagnosis))))
     return replace(diagnosis, proof=(*diagnosis.proof, *describe_unknown_facts(run.reached.values()), *notes))
@@ -126,7 +127,8 @@ def _complete_loss(run: Run, diagnosis: HostDiagnosis) -> HostDiagnosis:
 def _check_login(run: Run, diagnosis: HostDiagnosis) -> _CheckedLogin:
     """Record whether etcd needs a login. Refuse if that fails, unless the run only starts members and can do without."""
     view = run.with_diagnosis(diagnosis)
-    users = read_users(diagnosis.snapshot) if diagnosis.snapshot else None
+    snapshot = diagnosis.snapshot
+    users = read_users(snapshot) if snapshot and snapshot.local_path else None  # A replay may only be predicted.
     etcd = view.inventory.etcd
     auth_enabled, denials = LoginCheck(etcd.auth, view.remotes, view.reached, diagnosis, users, etcd.keep_tail).run()
     denials = without_login.complete_denials(run, diagnosis, denials)
@@ -192,21 +194,36 @@ def find_problems(run: Run) -> Sequence[Problem]:
 
 
 def check_reports(run: Run) -> list[Problem]:
-    """Return the problems with the location of the run's directory, if the control node is also an etcd host."""
+    """Return the problems with the location of the run's files, if the control node is also an etcd host."""
     local = (facts for name, facts in run.reached.items() if run.inventory.host(name).is_local)
-    return [problem for facts in local for problem in check_reports_location(facts, run.folder)]
+    problems = []
+    for facts in local:
+        problems += check_reports_location(facts, run.folder) or check_reports_location(facts, run.backup_folder)
+    return problems
 
 
-def _refuse_missing_steps(run: Run, diagnosis: HostDiagnosis) -> HostDiagnosis:
-    """Let an unknown repair or runtime replace all other problems, because their remedies do not allow for it."""
+def _refuse_unknown_repairs(run: Run, diagnosis: HostDiagnosis) -> HostDiagnosis:
+    """Let an unknown repair replace all other problems, because their remedies do not allow for it."""
     problems = tuple(unknown_repairs(run))
-    if run.mode != "checks":
-        problems += tuple(check_runbook_knows_runtime(run.reached.values()))
     if not problems:
         return diagnosis
     if diagnosis.rollback:
         diagnosis = diagnosis.with_plan(replace(diagnosis.rollback, problems=problems))
     return replace(diagnosis, problems=(), advice=()).refused(problems)
+
+
+def advise(run: Run, diagnosis: HostDiagnosis, denials: Sequence[Problem]) -> HostDiagnosis:
+    """Return a refusal with its outlook, and without the advice that fails. The outlook's advice is tried too."""
+
+    def diagnose_again(request: Request) -> Sequence[Problem]:
+        other = run.with_request(request)
+        other.mode = "plan"  # A check alone would neither salvage nor repair.
+        verdict = give_verdict(other)
+        # For a refusal, the later stages would search the hosts for snapshots.
+        return verdict.problems or conclude(other, verdict).problems
+
+    trial = Trial(run.request, run.inventory, diagnose_again)
+    return trial.review(_add_outlook(run, trial.review(diagnosis), denials))
 
 
 def _add_outlook(run: Run, diagnosis: HostDiagnosis, denials: Sequence[Problem]) -> HostDiagnosis:

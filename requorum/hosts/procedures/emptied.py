@@ -8,13 +8,13 @@ from requorum.hosts.facts.clients import client_roles
 from requorum.hosts.facts.cluster_addresses import fits_cluster
 from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.facts.without_member import EmptiedHost
-from requorum.hosts.launchers.discovery.emptied_facts import search_data
-from requorum.hosts.launchers.scripts.checks import check_launcher_scripts
 from requorum.hosts.operations import fence, image_tools
 from requorum.hosts.procedures.joiners import find_obstacles
+from requorum.hosts.procedures.scripts.checks import check_launcher_scripts
 from requorum.hosts.recovery.fixtures.cluster import Cluster, EtcdMember
 from requorum.hosts.recovery.joins.emptied import add_joiner, read_learned
 from requorum.hosts.recovery.run import Run
+from requorum.hosts.survey.discovery.emptied_facts import search_data
 from requorum.remote import RemoteError
 from requorum.run.executor import Executor
 from requorum.run.unknown import MissingFactError

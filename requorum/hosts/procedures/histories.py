@@ -9,7 +9,7 @@ from requorum.common.consent import LossKind, flags_for
 from requorum.common.problems import Problem
 from requorum.common.wording import lines
 from requorum.hosts.diagnosis.assessment.capabilities import HISTORIES, Compare
-from requorum.hosts.diagnosis.assessment.histories import History, group_by_history, identity
+from requorum.hosts.diagnosis.assessment.histories import group_by_history, history_of, identity
 from requorum.hosts.diagnosis.assessment.hosts import DataStatus, as_stopped
 from requorum.hosts.diagnosis.assessment.selection import ask_for_choice, compare_histories
 from requorum.hosts.diagnosis.lineage import own_id
@@ -28,7 +28,6 @@ class HistoryRepair(Repair):
 
     name = HISTORIES
     title = "Discard the other histories"
-    steps_file = "test_manual_attempts.py"
 
     def diagnose(self, diagnosis: HostDiagnosis) -> HostDiagnosis:
         """Record what is discarded, and forget any data that the operator has since chosen to keep."""
@@ -101,7 +100,7 @@ class HistoryRepair(Repair):
         survivor = run.reached[diagnosis.survivor]
         if diagnosis.is_survivor_exposed:  # It was stopped before the others.
             survivor = self._as_stopped(survivor)
-        now = compare_histories(History((survivor,)), group_by_history(stopped), self.compare)
+        now = compare_histories(history_of(survivor), group_by_history(stopped), self.compare)
         problem = ask_for_choice(now, flags_for(LossKind.OTHER_HISTORY, diagnosis.survivor))
         return [replace(problem, summary=lines(problem.summary, *now.describe()))] if now.losing else []
 

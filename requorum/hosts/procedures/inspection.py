@@ -6,16 +6,18 @@ import time
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 
-from requorum.audit.journal.records import HostSurveyed, VerdictGiven
+from requorum.audit.journal.records import HostSurveyed
 from requorum.common.decisions import Decisions
+from requorum.common.parsing.backup_names import is_data_copy
 from requorum.common.problems import Evidence, Problem
-from requorum.common.wording import as_sentence, lines, set_lost
+from requorum.common.threads import read_each
+from requorum.common.wording import Detailed, as_sentence, lines, set_lost
 from requorum.etcd.alarms import CORRUPT, NOSPACE
 from requorum.hosts.diagnosis.hazards.misplaced_data import describe_extra_writes
 from requorum.hosts.diagnosis.preflight.capacity import has_alarm
 from requorum.hosts.diagnosis.remembered import find_lost_in_markers, recall_decisions
 from requorum.hosts.facts.host import HostFacts
-from requorum.hosts.facts.without_member import HostWithoutMember, emptied_hosts
+from requorum.hosts.facts.without_member import KUBEADM_JOIN, HostWithoutMember, emptied_hosts
 from requorum.hosts.procedures.decision import check_reports, decide, find_problems, give_verdict
 from requorum.hosts.procedures.outlook import look_ahead
 from requorum.hosts.procedures.overtaken import end_overtaken_repairs
@@ -23,6 +25,8 @@ from requorum.hosts.procedures.performance import correct_activities, correct_po
 from requorum.hosts.procedures.registry import Procedures, accept_changed_hosts, check_backups
 from requorum.hosts.recovery import locks
 from requorum.hosts.recovery.run import Run
+from requorum.hosts.survey.checkpoint import take_hosts_checkpoint
+from requorum.hosts.survey.damage import inspect_member, needs_early_inspection
 from requorum.hosts.survey.describe import (
     data_state,
     describe_host,
@@ -34,7 +38,7 @@ from requorum.hosts.survey.describe import (
 from requorum.hosts.survey.questions import collect_questions, may_be_reprovisioned
 from requorum.hosts.survey.retired import as_retired
 from requorum.hosts.survey.surveyor import Attempt, IdleHostError, ReprovisionedError, UndiscoveredError
-from requorum.inventory.amend import advise_hosts_block
+from requorum.inventory.amend import advise_hosts_block, advise_retirement
 from requorum.run.diagnosis import SETTLE_SECONDS
 from requorum.run.earlier_runs import outline_earlier_runs, read_earlier_flags
 from requorum.run.performance.assessment import add_performance
@@ -73,6 +77,7 @@ def examine(run: Run, *, may_go_ahead: bool = False) -> None:
         run.adopt(give_verdict(run))
     if _may_use_sandbox(run) and any(procedure.survey_copies() for procedure in Procedures(run).all):
         run.adopt(give_verdict(run))
+    _inspect_kept_data(run)
     verdict = give_verdict(run) if _replay_wal(run) else run.current_diagnosis
     for platform in run.platforms:
         if (state := platform.read_local(run)) is not None:
@@ -116,6 +121,19 @@ def _find_in_quorum(reached: Mapping[str, HostFacts]) -> set[str]:
         if facts.api.is_healthy or (facts.running and facts.running.has_quorum):
             names.add(name)
     return names
+
+
+def _inspect_kept_data(run: Run) -> None:
+    """Inspect the small data with which members are to start. Damage changes the verdict, which may then keep other data."""
+    while run.mode != "abort" and not run.is_restoring:
+        diagnosis = run.current_diagnosis
+        kept = {diagnosis.survivor, *diagnosis.members, *diagnosis.to_start}
+        names = [name for name, facts in run.reached.items() if name in kept and needs_early_inspection(facts)]
+        inspected = read_each(names, lambda name: inspect_member(run.remotes[name], run.reached[name]))
+        run.survey = {**run.survey, **inspected}
+        if not any(facts.database_damage for facts in inspected.values()):
+            return
+        run.adopt(give_verdict(run))
 
 
 def _may_use_sandbox(run: Run) -> bool:
@@ -189,9 +207,11 @@ def _survey(run: Run, may_go_ahead: bool) -> tuple[str, ...]:
     if undeclared or is_only_emptied:
         errors = list(undeclared.values())
         outlook = ""
-        has_data = any(_list_folders(run, error.host) for error in errors)
+        has_data = any(_has_leftover_data(run, error.host) for error in errors)
         is_blank = not has_data and all(may_be_reprovisioned(error, run.surveyor.hints) for error in errors)
-        if is_blank and not is_only_emptied:
+        if is_blank and _is_every_member_serving(run):
+            outlook = _advise_after_removal(run, errors)
+        elif is_blank and not is_only_emptied:
             outlook = _advise_going_without(run, errors)
         raise _ask(run, {**run.survey, **undeclared}, outlook)
     return recalled.notes
@@ -213,9 +233,14 @@ def _may_be_lost(error: IdleHostError, attempts: Mapping[str, Attempt]) -> bool:
     return any(facts.marker or error.has_no_definition for facts in reached)
 
 
-def _list_folders(run: Run, name: str) -> tuple[str, ...]:
+def _has_leftover_data(run: Run, name: str) -> bool:
+    """Return whether a host without a member has data. An earlier recovery's copy counts only if it may be needed."""
     facts = run.survey.get(name)
-    return facts.folders if isinstance(facts, HostWithoutMember) else ()
+    if not isinstance(facts, HostWithoutMember):
+        return False
+    if facts.left_behind or not any(member.has_data for member in run.reached.values()):
+        return bool(facts.folders)
+    return not all(map(is_data_copy, facts.folders))
 
 
 def _ask(run: Run, attempts: Mapping[str, Attempt], outlook: str = "") -> UnansweredError:
@@ -225,19 +250,25 @@ def _ask(run: Run, attempts: Mapping[str, Attempt], outlook: str = "") -> Unansw
         if not (isinstance(attempt, UnreachableHost) and run.inventory.consent.is_lost(name)):
             wanted[name] = attempt
     questions = collect_questions(run.surveyor, wanted)
-    on_losing = [
-        _advise_on_losing(run, attempt) for attempt in wanted.values() if isinstance(attempt, UndiscoveredError)
-    ]
+    errors = [attempt for attempt in wanted.values() if isinstance(attempt, UndiscoveredError)]
+    on_losing = [] if outlook else [_advise_on_losing(run, error) for error in errors]
     block = ""
     if questions.suggested:
         block = lines(
             "Rerun this command after the following edit.", advise_hosts_block(run.inventory, questions.suggested)
         )
+    advice = lines(*on_losing, questions.advise(), block, outlook)
+    if block and outlook and run.reached:  # Requorum recognizes the other hosts, so an answer is hardly needed.
+        advice = Detailed(advice)
+        advice.brief = lines(
+            "If etcd is to run there, check its address, or install etcd and leave it stopped.", outlook
+        )
+        advice.code = "etcd-not-found"
     return UnansweredError(
         ", ".join(questions.causes),
         expected="an etcd member and its settings",
         found=questions.describe_causes(),
-        advice=lines(*on_losing, questions.advise(), block, outlook),
+        advice=advice,
     )
 
 
@@ -261,6 +292,31 @@ def _advise_on_losing(run: Run, error: UndiscoveredError) -> str:
     else:
         outcome = f"The other members have every write that is in {', '.join(facts.folders)}."
     return f"If {name} was retired, {set_lost(name)} to go on without it. {outcome} Otherwise:"
+
+
+def _is_every_member_serving(run: Run) -> bool:
+    """Return whether the cluster lists only members that serve on reached hosts, and the run has no other purpose."""
+    if run.is_restoring or any(facts.marker for facts in run.reached.values()):
+        return False
+    serving = set()
+    listed: set[int] = set()
+    for facts in run.reached.values():
+        if not (facts.api.is_healthy and facts.api.status and facts.api.members):
+            return False
+        serving.add(facts.api.status.member_id)
+        listed.update(member.id for member in facts.api.members.members)
+    return bool(listed) and listed == serving
+
+
+def _advise_after_removal(run: Run, errors: Sequence[IdleHostError]) -> str:
+    """Return how to finish if blank hosts have no member any more. Declaring them lost again would change nothing."""
+    hosts = [error.host for error in errors]
+    return lines(
+        f"The cluster is serving, and lists no member of {', '.join(hosts)}.",
+        KUBEADM_JOIN if any(error.facts.is_reset_node for error in errors) else "",
+        advise_retirement(run.inventory, hosts),
+        "" if run.mode == "checks" else "To do other work in the meantime, add `--lost` for each such host.",
+    )
 
 
 def _advise_going_without(run: Run, errors: Sequence[IdleHostError]) -> str:
@@ -300,7 +356,7 @@ def record_survey(run: Run) -> None:
         data = data_state(facts, run.current_diagnosis.other_cluster)
         state = member_state(facts)
         run.journal.add(HostSurveyed(name, is_reached, describe_host(facts), state, is_without_member, data))
-    continued = _continued(run) if run.changes else {}
+    continued = _continued(run) if run.changes or run.mode == "plan" else {}  # A plan states the same loss.
     outlines = outline_earlier_runs(run.folder, continued)
     if outlines:
         run.diagnosis = replace(
@@ -324,7 +380,7 @@ def _continued(run: Run) -> dict[str, str]:
     A forced start whose removed hosts rejoin only now counts too, although its recovery marker is gone.
     """
     markers = run.own_markers
-    if Procedures(run).leading.must_end_serving and run.current_diagnosis.verdict is Verdict.UNFINISHED:
+    if not Procedures(run).leading.terms.is_rollback and run.current_diagnosis.verdict is Verdict.UNFINISHED:
         markers += [facts.forced_by for facts in run.reached.values() if facts.forced_by and facts.api.is_healthy]
     return {marker.recovery: marker.operator for marker in markers}
 
@@ -332,22 +388,15 @@ def _continued(run: Run) -> dict[str, str]:
 def record_verdict(run: Run) -> None:
     diagnosis = run.current_diagnosis
     serving = [facts for facts in run.reached.values() if facts.api.is_healthy]
+    checkpoint = take_hosts_checkpoint("check", run.began_at, serving, run.remotes) if run.mode == "checks" else None
+    is_alarm_raised = any(has_alarm(facts, kind) for facts in serving for kind in (NOSPACE, CORRUPT))
     run.journal.add(
-        VerdictGiven(
+        replace(
+            run.make_verdict_record(checkpoint, has_alarm=is_alarm_raised),
             verdict=diagnosis.reported_verdict.value,
             is_force_chosen=diagnosis.is_force_chosen,
-            proof=diagnosis.proof,
-            advice=diagnosis.advice,
             survivor="" if diagnosis.restore else diagnosis.survivor,
-            loss=diagnosis.loss,
-            assessed_loss=diagnosis.possible_loss.assess(run.inventory.host_names),
-            hosts=run.inventory.host_names,
-            recovery=run.recovery,
-            codes=tuple(dict.fromkeys(problem.code for problem in diagnosis.problems)),
-            decisions=run.inventory.decisions.flags,
             inventory_decisions=run.inventory.written.decisions.flags,
-            never_written=diagnosis.never_written,
-            has_alarm=any(has_alarm(facts, kind) for facts in serving for kind in (NOSPACE, CORRUPT)),
             leader_lost_at=leader_lost_at(run.reached.values()),
             past_no_return=any(repair.is_irreversible for repair in Procedures(run).repairs)
             or is_past_no_return(run.reached.get(diagnosis.survivor), list(run.reached.values())),

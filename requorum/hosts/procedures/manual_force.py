@@ -7,11 +7,11 @@ from collections.abc import Collection, Iterable, Iterator, Mapping
 from requorum.common.problems import Problem
 from requorum.etcd.config.manual_force import unforced_files, without_manual_force
 from requorum.etcd.config.model import ConfigError
+from requorum.hosts.diagnosis.advice import advise_edit
 from requorum.hosts.diagnosis.preflight.hosts import manual_force_flags
 from requorum.hosts.diagnosis.verdict.result import HostDiagnosis
 from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.facts.marker import UNFORCE_REPAIR
-from requorum.hosts.launchers.advice import advise_edit
 from requorum.hosts.launchers.facts import config_files
 from requorum.hosts.launchers.facts.process import FORCE_FLAG
 from requorum.hosts.launchers.facts.service import MANAGER
@@ -36,7 +36,6 @@ class ManualForceRepair(Repair):
 
     name = UNFORCE_REPAIR
     title = "Remove --force-new-cluster"
-    steps_file = "test_manual_attempts.py"
     no_return = "removing the manual --force-new-cluster"
     no_return_steps = ("test_remove_manual_force", "test_remove_manual_force_late", "test_remove_manual_force_last")
     corrects = ("forced-by-hand",)

@@ -16,7 +16,7 @@ def list_actions(run: Run) -> Iterator[str]:
     if diagnosis.rollback or diagnosis.verdict is Verdict.UNDELETE:
         return
     restored = diagnosis.members if diagnosis.verdict is Verdict.RESTORE else ()
-    to_fence = [name for name in diagnosis.others if name not in restored and not _is_fenced(run, name)]
+    to_fence = [name for name in diagnosis.others if name not in restored and not run.is_fenced(name)]
     fence = f", and keep etcd stopped on {_list(to_fence)} for now" if to_fence else ""
     if fence or run.recovery == run.name:  # Otherwise an earlier run has made the backup.
         yield f"Take a backup{fence}."
@@ -32,6 +32,16 @@ def list_actions(run: Run) -> Iterator[str]:
     if joining := run.hosts(Role.NEW_MEMBERS):
         order = ", one at a time" if len(joining) > 1 else ""
         yield f"Add {_list(joining)} to the cluster{order}. Any old data there is moved aside."
+    if recorded := find_needless_records(run):
+        yield f"Remove the record of the forced start from {_list(recorded)}, because no host is missing any more."
+
+
+def find_needless_records(run: Run) -> list[str]:
+    """Return the hosts on which a finished recovery has left a record for a host that has since left the inventory."""
+    diagnosis = run.current_diagnosis
+    if diagnosis.verdict is not Verdict.UNFINISHED or diagnosis.missing or diagnosis.joiners:
+        return []
+    return [name for name, facts in run.reached.items() if facts.has_removable_force_marker and not facts.marker]
 
 
 def describe_progress(run: Run) -> str:
@@ -39,7 +49,7 @@ def describe_progress(run: Run) -> str:
     survivor = run.reached.get(run.current_diagnosis.survivor)
     if is_past_no_return(survivor, list(run.reached.values())):
         return "It has passed its point of no return."
-    if fenced := [name for name in run.reached if _is_fenced(run, name)]:
+    if fenced := [name for name in run.reached if run.is_fenced(name)]:
         return f"It has stopped etcd on {_list(fenced)}."
     return ""
 
@@ -47,7 +57,3 @@ def describe_progress(run: Run) -> str:
 def _list(names: Sequence[str]) -> str:
     *others, last = names
     return f"{', '.join(others)} and {last}" if others else last
-
-
-def _is_fenced(run: Run, name: str) -> bool:
-    return name in run.reached and run.reached[name].fenced

@@ -34,7 +34,7 @@ def look_ahead(run: Run, problems: Sequence[Problem], find_problems: Callable[[R
 def _as_later(problem: Problem, assumed: Decisions) -> Problem:
     """Withhold a remedy that is no decision, because following it first could destroy what an earlier problem protects."""
     if problem.decisions:
-        remedy = problem.remedy and lines("Only after the decisions above:", problem.remedy)
+        remedy = problem.remedy and lines("After that:", problem.remedy)
         return replace(problem, remedy=remedy, is_foreseen=True)
     remedy = problem.remedy and f"Once you have decided, the next run shows how to resolve {problem.code}."
     return replace(

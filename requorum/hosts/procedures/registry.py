@@ -8,8 +8,10 @@ from dataclasses import replace
 from requorum import __version__
 from requorum.common import invocation
 from requorum.common.problems import Problem
+from requorum.common.wording import as_sentence
 from requorum.hosts.clients.patroni.fixture import add_patroni
 from requorum.hosts.diagnosis.assessment.capabilities import Capabilities
+from requorum.hosts.diagnosis.preflight.start_failures import describe_unusable_data, lacks_usable_data
 from requorum.hosts.diagnosis.verdict.result import HostDiagnosis
 from requorum.hosts.procedures.abort.changed_hosts import accept_changed_hosts as accept_changed_hosts
 from requorum.hosts.procedures.abort.procedure import AbortProcedure
@@ -19,6 +21,7 @@ from requorum.hosts.procedures.certificates.fixture import Authority as Authorit
 from requorum.hosts.procedures.certificates.procedure import CertificateRepair
 from requorum.hosts.procedures.histories import HistoryRepair
 from requorum.hosts.procedures.manual_force import ManualForceRepair
+from requorum.hosts.procedures.outline import find_needless_records
 from requorum.hosts.procedures.quota.facts import measure_usage as measure_usage
 from requorum.hosts.procedures.quota.procedure import FreeSpace, RaiseQuota
 from requorum.hosts.procedures.recovery import RecoveryProcedure
@@ -96,20 +99,21 @@ def check_backups(run: Run) -> list[Problem]:
 
 def capabilities_of(run: Run) -> Capabilities:
     names, histories = {kind.name for kind in REPAIRS if kind(run).may_begin}, HistoryRepair(run)
-    return Capabilities(names, CertificateRepair(run).renewed(), histories.compare if histories.may_begin else None)
+    compare = histories.compare if histories.may_begin else None
+    return Capabilities(names, CertificateRepair(run).renewed(), compare, read_checkpoints=run.read_checkpoints)
 
 
 def unknown_repairs(run: Run) -> list[Problem]:
     """Return the repairs in the markers that this run can neither finish nor undo. It must not remove their record."""
-    kinds = {kind.name: kind for kind in REPAIRS}
+    known = {kind.name for kind in REPAIRS}
     problems = []
     for name, work in {work.name: work for marker in run.own_markers for work in marker.repairs}.items():
-        kind = kinds.get(name)
-        if kind is None or not kind.is_available():
-            unknown = f"Requorum {__version__} does not know it."
-            why = f"This runbook lacks its steps, {kind.steps_file}." if kind else unknown
-            summary = f"Recovery {run.recovery} has begun the repair `{name}` on {', '.join(work.hosts)}. {why}"
-            remedy = "Finish or abort it with the version of Requorum and the runbook that began it."
+        if name not in known:
+            summary = (
+                f"Recovery {run.recovery} has begun the repair `{name}` on {', '.join(work.hosts)}. "
+                f"Requorum {__version__} does not know it."
+            )
+            remedy = "Finish or abort it with the version of Requorum that began it."
             problems.append(Problem("repair-unknown", "", summary, remedy))
     return problems
 
@@ -118,8 +122,23 @@ def repairable_faults(run: Run) -> tuple[Problem, ...]:
     """Return the faults that the run's repairs would correct, each with the command that does so."""
     when = "" if run.current_diagnosis.may_continue else ", once the other problems are resolved"
     remedy = f"{invocation.name('recovery')} repairs this{when}:\n  {invocation.command('recovery')}"
-    faults = (fault for repair in Procedures(run).repairs if repair.applies() for fault in repair.findings())
-    return tuple(replace(fault, remedy=remedy) for fault in faults)
+    faults = [fault for repair in Procedures(run).repairs if repair.applies() for fault in repair.findings()]
+    return tuple(replace(fault, remedy=remedy) for fault in faults or _find_other_faults(run))
+
+
+def _find_other_faults(run: Run) -> list[Problem]:
+    """Return what the steps of every recovery would correct."""
+    if not run.current_diagnosis.acts:
+        return []
+    faults = []
+    for name in run.current_diagnosis.joiners:
+        facts = run.reached.get(name)
+        if facts and not facts.api.is_healthy and lacks_usable_data(facts):
+            faults.append(Problem("repair-needed", name, as_sentence(describe_unusable_data(facts))))
+    for name in find_needless_records(run):
+        summary = "It still has the record of a forced start, although no host of the inventory is missing any more."
+        faults.append(Problem("recovery-leftover", name, summary))
+    return faults
 
 
 _NEEDED_ONLY_TO_START = (

@@ -17,7 +17,7 @@ from typing import ClassVar, NamedTuple
 
 from requorum.audit.journal.records import ABORT_TOO_LATE, RepairFound
 from requorum.audit.report.terms import REPAIR
-from requorum.common import bundle, invocation
+from requorum.common import invocation
 from requorum.common.problems import Problem
 from requorum.common.wording import Routine
 from requorum.etcd.alarms import CORRUPT, NOSPACE
@@ -26,7 +26,7 @@ from requorum.hosts.diagnosis.unfinished_repairs import Overtaken, PostponedRepa
 from requorum.hosts.diagnosis.verdict.postponed import left_out_hosts
 from requorum.hosts.diagnosis.verdict.result import HostDiagnosis
 from requorum.hosts.procedures.base import Procedure
-from requorum.hosts.procedures.companions import describe_companions
+from requorum.hosts.procedures.consequences import describe_companions
 from requorum.hosts.recovery.roles import Roles, role
 from requorum.hosts.recovery.run import Run
 from requorum.run.description import Item
@@ -47,8 +47,6 @@ class Repair(Procedure):
     """One word that identifies the repair in markers, plans and journals. It is a stored format."""
     title: ClassVar[str]
     """What it does, such as "Free space"."""
-    steps_file: ClassVar[str] = ""
-    """The file in runbook/ that has its steps, if it has any. A site's copy of an earlier runbook lacks that file."""
     no_return: ClassVar[str] = ""
     """What an abort cannot undo, such as "compacting the history"."""
     no_return_steps: ClassVar[tuple[str, ...]] = ()
@@ -105,11 +103,6 @@ class Repair(Procedure):
     # What every repair shares
 
     @classmethod
-    def is_available(cls) -> bool:
-        """Return whether the runbook has the repair's steps. Without them the repair never applies."""
-        return not cls.steps_file or bundle.has_steps(cls.steps_file)
-
-    @classmethod
     def role(cls, *, once: bool = False) -> LocalRole:
         """Return the `on=` of a step that runs on the hosts to repair or, with `once`, on the control node."""
 
@@ -143,18 +136,16 @@ class Repair(Procedure):
 
     @property
     def may_begin(self) -> bool:
-        """The runbook has the repair's steps, and the run is neither an abort nor a restore."""
+        """The run is neither an abort nor a restore."""
         run = self.run
         is_restore = run.is_restoring or any(marker.restore for marker in run.own_markers)
-        return self.is_available() and run.mode != "abort" and not is_restore
+        return run.mode != "abort" and not is_restore
 
     def _recorded(self) -> list[RepairWork]:
         return [work for marker in self.run.own_markers for work in marker.repairs if work.name == self.name]
 
     def _pending(self) -> RepairWork | None:
         """Return what earlier runs have begun and what is found now."""
-        if not self.is_available():
-            return None
         recorded = self._recorded()
         hosts = set(self.find() if self.may_begin else ())
         details = dict(self.details() if hosts else {})

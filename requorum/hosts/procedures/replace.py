@@ -5,23 +5,18 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 from dataclasses import replace
 
-from requorum.common import bundle
-from requorum.common.decisions import Decisions
-from requorum.common.problems import Evidence, Problem
-from requorum.common.wording import rerun_with
+from requorum.common.problems import Problem
 from requorum.etcd.alarms import CORRUPT
 from requorum.hosts.diagnosis.assessment.capabilities import REPLACE
 from requorum.hosts.diagnosis.assessment.hosts import DAMAGED_HAS_MORE, DAMAGED_MAY_HAVE_MORE, DECLARED_LOST, REQUESTED
 from requorum.hosts.diagnosis.assessment.versions import DIFFERS, HAS_MORE, NOT_CHOSEN, NOT_COMPARED
 from requorum.hosts.diagnosis.preflight.capacity import has_alarm
 from requorum.hosts.diagnosis.verdict.restart import RestartPlan
-from requorum.hosts.diagnosis.verdict.result import HostDiagnosis
+from requorum.hosts.diagnosis.verdict.result import HostDiagnosis, in_order
 from requorum.hosts.procedures.repair import Repair
 from requorum.run.description import Item
 from requorum.run.diagnosis import RepairWork
 from requorum.run.verdict import Verdict
-
-_ALARM_STEPS = "test_corrupt_alarm.py"
 
 
 class ReplaceMembers(Repair):
@@ -29,7 +24,6 @@ class ReplaceMembers(Repair):
 
     name = REPLACE
     title = "Replace damaged or diverged members"
-    steps_file = bundle.REPLACE_STEPS
 
     def _alarmed(self, diagnosis: HostDiagnosis) -> list[str]:
         reached = self.run.reached
@@ -41,15 +35,6 @@ class ReplaceMembers(Repair):
 
     def diagnose(self, diagnosis: HostDiagnosis) -> HostDiagnosis:
         """Record each replacement under its member ID, which the new member will not have."""
-        is_down = diagnosis.verdict in (Verdict.LOST, Verdict.RESTARTABLE)
-        must_start = is_down and diagnosis.survivor in self._alarmed(diagnosis)
-        if must_start and not (bundle.ROOT / "runbook" / _ALARM_STEPS).is_file():
-            summary = f"Its database has the CORRUPT alarm. This runbook lacks {_ALARM_STEPS}, which disarms it."
-            diagnosis = diagnosis.refused(
-                [Problem("survivor-corrupt", diagnosis.survivor, summary, "Use `requorum recover`.")]
-            )
-        if not self.is_available():
-            return diagnosis.refused(self._unavailable(diagnosis))
         if not self.may_begin:
             return super().diagnose(diagnosis)
         begun = self._pending() or RepairWork(self.name, ())
@@ -68,7 +53,7 @@ class ReplaceMembers(Repair):
             if replacement.reason in (DAMAGED_HAS_MORE, DAMAGED_MAY_HAVE_MORE)
         ]
         details |= {f"ahead {name}": HAS_MORE for name in ahead}  # A resumed run must still report the loss.
-        in_order = tuple(name for name in self.run.inventory.host_names if name in hosts)
+        work = RepairWork(self.name, in_order(self.run.inventory, hosts), tuple(sorted(details.items())))
         loss = diagnosis.possible_loss
         if loss and {HAS_MORE, NOT_CHOSEN, DAMAGED_HAS_MORE, DAMAGED_MAY_HAVE_MORE} & set(details.values()):
             loss = replace(loss, has_replaced_writes=True)
@@ -76,23 +61,8 @@ class ReplaceMembers(Repair):
             diagnosis,
             verdict=Verdict.UNFINISHED if diagnosis.verdict is Verdict.HEALTHY else diagnosis.verdict,
             possible_loss=loss,
-            repairs=(*diagnosis.repairs, RepairWork(self.name, in_order, tuple(sorted(details.items())))),
+            repairs=(*diagnosis.repairs, work),
         )
-
-    def _unavailable(self, diagnosis: HostDiagnosis) -> Iterator[Problem]:
-        """Yield what a runbook without the steps cannot do. Its ordinary steps do remove a member that is declared lost."""
-        reasons = {
-            replacement.host: f"{replacement.reason} {replacement.evidence}".strip()
-            for replacement in diagnosis.replaced
-        }
-        for host in self.run.inventory.etcd.hosts:
-            if host.name in reasons and not host.lost:
-                lost = Decisions(lost=(host.name,))
-                remedy = f"To remove it, {rerun_with(lost)}. A later run without that flag lets the host rejoin."
-                yield Problem("data-damaged", host.name, reasons[host.name], remedy, lost, Evidence.DAMAGED_DATA)
-            elif host.replace and host.name in diagnosis.members:
-                summary = f"It cannot be replaced, because this runbook lacks {self.steps_file}."
-                yield Problem("repair-unknown", host.name, summary, "Use the runbook of this version of Requorum.")
 
     def findings(self) -> Iterator[Problem]:
         if self._has_alarm:

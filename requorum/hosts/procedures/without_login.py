@@ -8,7 +8,6 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import replace
 
-from requorum.common import bundle
 from requorum.common.problems import Problem
 from requorum.common.wording import lines
 from requorum.hosts.diagnosis.preflight.authentication import denial
@@ -20,7 +19,6 @@ from requorum.hosts.recovery.run import Run
 from requorum.hosts.survey.without_login import without_denials
 from requorum.run.verdict import Verdict
 
-_STEPS = "test_without_login.py"
 _LEAVE_OUT = "If you do not have these credentials, remove etcd.auth. Stopped members can be started without a login."
 
 
@@ -55,8 +53,6 @@ def _find_denials(run: Run) -> list[Problem]:
 def _is_only_a_start(run: Run, diagnosis: HostDiagnosis) -> bool:
     """Return whether the run starts members or finishes such a start, and has no other work."""
     if run.mode in ("checks", "abort") or run.is_restoring or run.request.undelete is not None:
-        return False
-    if not bundle.has_steps(_STEPS):
         return False
     if diagnosis.verdict not in (Verdict.RESTARTABLE, Verdict.DEGRADED, Verdict.UNFINISHED):
         return False

@@ -7,7 +7,6 @@ from collections.abc import Callable
 from concurrent.futures import CancelledError, Future
 from typing import TypeVar
 
-from requorum.audit.journal.records import CommandRan
 from requorum.common.threads import start_daemon
 from requorum.hosts.recovery.run import Run
 from requorum.remote import CommandEnded, Remote
@@ -51,6 +50,4 @@ class Background:
         with self._recording:
             if self._is_closed:
                 raise CancelledError
-            self._run.journal.add(
-                CommandRan(step, ended.host, ended.command, ended.exit, ended.milliseconds, ended.stdout, ended.stderr)
-            )
+            self._run.journal.add(ended.as_record(step))

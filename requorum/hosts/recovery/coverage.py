@@ -9,6 +9,7 @@ from requorum.hosts.facts.without_member import NO_MEMBER, hosts_without_member
 from requorum.hosts.recovery.fixtures.cluster import Cluster
 from requorum.hosts.recovery.roles import Role
 from requorum.hosts.recovery.run import Run
+from requorum.plugin.steps.step import NOT_COMPARED
 from requorum.run.verdict import Verdict
 
 UNREACHABLE = "the host is unreachable"
@@ -33,13 +34,13 @@ def unreadable_hosts(run: Run, role: str) -> dict[str, str]:
     elif role == Role.KUBERNETES and present:
         meant = [name for name in inventory.master_names or inventory.host_names if name not in run.all_reached]
     elif role == Role.FLANNEL:
-        nodes = [host.name for host in inventory.nodes.hosts] if inventory.nodes else []
+        nodes = [host.name for host in inventory.nodes]
         meant = [name for name in (inventory.all_names if present else nodes) if name not in run.all_reached]
     elif role == Role.V2_SURVIVOR and not present:
         enabled = [name for name, facts in run.reached.items() if facts.enables_v2]
         survivor = run.current_diagnosis.survivor
         meant = [survivor] if survivor in enabled else enabled[:1]
-        reason = "the member through which Requorum compares them does not serve the v2 API"
+        reason = f"{NOT_COMPARED} The member through which Requorum compares them does not serve the v2 API."
     reasons |= {name: reason if name in run.all_reached else UNREACHABLE for name in meant}
     reasons |= {name: f"the host {NO_MEMBER}" for name in hosts_without_member(run.survey) if name in meant}
     return {name: why for name, why in reasons.items() if name not in present}

@@ -20,8 +20,8 @@ from requorum.hosts.facts.bump import is_bump_pending
 from requorum.hosts.facts.client_host import AnyFacts
 from requorum.hosts.facts.clients import client_roles
 from requorum.hosts.facts.host import HostFacts
-from requorum.hosts.launchers.runtimes.static_pod.probe import probe_needs_all_members
 from requorum.hosts.operations.membership import has_learners
+from requorum.hosts.runtimes.static_pod.probe import probe_needs_all_members
 from requorum.inventory import Inventory
 from requorum.run.diagnosis import BumpPlan
 from requorum.run.roles import CONTROL_NODE, LocalRole
@@ -47,7 +47,7 @@ class Role(str, Enum):
     """The control node."""
     ANSIBLE = "ansible"
     """The control node, if the inventory names an Ansible inventory."""
-    ANY_UNREACHABLE = "lookout"
+    ANY_UNREACHABLE = "any unreachable"
     """The control node, if the survey could not reach some etcd host."""
     CONTROL_PLANE = "control plane"
     """The control node, for all Kubernetes control plane hosts at once. It is left out if no host has `KUBERNETES`."""
@@ -57,39 +57,39 @@ class Role(str, Enum):
     """Every host in the inventory, reachable or not."""
     REACHED = "reached"
     """The etcd hosts that the survey reached."""
-    CLIENT_HOSTS = "beside"
+    CLIENT_HOSTS = "client hosts"
     """The reachable hosts that use etcd but do not run it."""
     MEMBERS = "members"
     """The hosts that the diagnosis counts as current members."""
-    STALE_MEMBERS = "old_peers"
+    STALE_MEMBERS = "stale members"
     """The hosts of removed members that still have their old data."""
 
     # The survivor
     SURVIVOR = "survivor"
     """The survivor. This is the member whose data the recovered cluster starts from."""
-    HEALTHY_SURVIVOR = "speaker"
+    HEALTHY_SURVIVOR = "healthy survivor"
     """The survivor, if it was healthy in the survey. An interrupted run may have left it stopped."""
-    V2_SURVIVOR = "v2"
+    V2_SURVIVOR = "v2 survivor"
     """The survivor, if it has the v2 API enabled and its v2 data can be read."""
-    UNVERIFIED_SURVIVOR = "unproven"
+    UNVERIFIED_SURVIVOR = "unverified survivor"
     """The survivor, if its data must be compared with the backup after a forced start in this run or an earlier one."""
     BUMPED = "bumped"
     """The survivor, if its revision is still to be bumped."""
-    FORCED_ON_COPY = "forced-on-copy"
+    FORCED_ON_COPY = "forced on copy"
     """The survivor, if the forced start and the bump are both made on a copy of its data."""
     RESTARTED_LAST = "restarted last"
     """The survivor, if its forced process is restarted only after the joins, when the others carry the quorum."""
 
     # Hosts that the recovery changes
-    AFFECTED = "touched"
+    AFFECTED = "affected"
     """The affected hosts. These are the etcd hosts that the recovery changes, and those with leftovers of an earlier one."""
     OTHERS = "others"
     """The reachable hosts that are taken out of the cluster and fenced."""
     JOINERS = "joiners"
     """The hosts that join the cluster, including those that only have to start again."""
-    NEW_MEMBERS = "newcomers"
+    NEW_MEMBERS = "new members"
     """The joiners that start without data, as new members."""
-    FINAL_MEMBERS = "whole"
+    FINAL_MEMBERS = "final members"
     """The hosts that are members when the run has finished."""
     RESTORED = "restored"
     """The hosts that start from the snapshot, in a restore."""
@@ -102,17 +102,17 @@ class Role(str, Enum):
     """The final members whose settings or certificates still have an address that the host has lost."""
 
     # Certificates
-    NEEDS_CERTIFICATES = "uncertified"
+    NEEDS_CERTIFICATES = "needs certificates"
     """The joiners and moved members for which certificates are issued."""
-    HAS_CERTIFICATE_REQUESTS = "issued"
+    HAS_CERTIFICATE_REQUESTS = "has certificate requests"
     """The hosts on which this run or an earlier one creates certificate requests."""
-    CA_HOSTS = "authority"
+    CA_HOSTS = "ca hosts"
     """The hosts that have the CA's key and are not otherwise affected."""
 
     # Static pods
     PODS = "pods"
     """The affected hosts that run etcd as a static pod."""
-    FINAL_PODS = "whole pods"
+    FINAL_PODS = "final pods"
     """The final members that are OpenShift's static pods. A recovery removes their liveness probe."""
     KUBEADM_SURVIVOR = "kubeadm survivor"
     """The survivor, if it is kubeadm's pod, which an edit of its settings restarts."""
@@ -124,11 +124,11 @@ class Role(str, Enum):
     """The final members whose settings can be edited without a restart."""
     FAILING_SURVIVOR = "failing survivor"
     """The survivor, if it is kubeadm's pod and one of its probes is going to kill it. Only without quorum."""
-    PROBED_MEMBERS = "probed"
+    PROBED_MEMBERS = "probed members"
     """The members whose liveness probe would kill them while another member joins. Only with quorum."""
-    PROBED_SURVIVOR = "killed"
+    PROBED_SURVIVOR = "probed survivor"
     """The survivor, if it is a pod whose liveness probe keeps killing it. Only without quorum."""
-    EMPTIED = "bare"
+    EMPTIED = "emptied"
     """The hosts that are fenced before the backup: those that have bootstrapped another cluster and, if the survivor is a
     pod without quorum, those without usable data."""
 
@@ -143,12 +143,8 @@ class Role(str, Enum):
     """The reachable hosts with a Kubernetes API server that uses this etcd."""
 
     # --abort
-    MARKED = "signed"
+    MARKED = "marked"
     """The hosts with the recovery marker. It must be that of the recovery that is rolled back."""
-    ABORT_SURVIVOR = "kept"
-    """The survivor, if it has that marker."""
-    ABORT_OTHERS = "set aside"
-    """The other hosts that have that marker."""
 
     def __str__(self) -> str:
         return self.value
@@ -269,8 +265,6 @@ class Roles:
             Role.KUBERNETES: self._with_client(Role.KUBERNETES),
             Role.CONTROL_PLANE: {CONTROL_NODE} if self._with_client(Role.KUBERNETES) else set(),
             Role.MARKED: marked,
-            Role.ABORT_SURVIVOR: marked & {self.rollback_plan.survivor},
-            Role.ABORT_OTHERS: marked - {self.rollback_plan.survivor},
         }
 
     @property

@@ -6,17 +6,16 @@ import time
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
-from dataclasses import KW_ONLY, dataclass, field, fields, replace
+from dataclasses import KW_ONLY, dataclass, field, replace
 from functools import partial
-from pathlib import Path
 from typing import Any, TypeVar, cast
 
-from requorum.audit.journal.records import Mode
 from requorum.common.decisions import Decisions
 from requorum.common.problems import Problem
 from requorum.common.request import Request
 from requorum.common.wording import Lasting
 from requorum.etcd.api.timeouts import SLOW_REQUEST_SECONDS, has_timed_out
+from requorum.etcd.config.agreement import MemberSettings
 from requorum.hosts.changes.model import HostModel
 from requorum.hosts.diagnosis.bump import describe_second_cluster
 from requorum.hosts.diagnosis.endpoints import host_addresses, names_used_by_clients
@@ -26,6 +25,7 @@ from requorum.hosts.diagnosis.preflight.hosts import is_added
 from requorum.hosts.diagnosis.remembered import record_decisions
 from requorum.hosts.diagnosis.restores import RestorePlan
 from requorum.hosts.diagnosis.rollback import HostRollbackPlan, is_marker_lost
+from requorum.hosts.diagnosis.shared_settings import read_member_settings
 from requorum.hosts.diagnosis.unfinished_repairs import PostponedRepairs
 from requorum.hosts.diagnosis.verdict.members import find_emptied_joiners, may_join
 from requorum.hosts.diagnosis.verdict.postponed import Postponed
@@ -35,17 +35,17 @@ from requorum.hosts.facts.client_host import AnyFacts, ClientHostFacts
 from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.facts.marker import Marker
 from requorum.hosts.facts.without_member import emptied_hosts, hosts_without_member
-from requorum.hosts.launchers.discovery.discover import Hints
 from requorum.hosts.platform import Platform
 from requorum.hosts.recovery.roles import Role, Roles
 from requorum.hosts.survey.comparisons.members import compare_members
+from requorum.hosts.survey.discovery.discover import Hints
 from requorum.hosts.survey.surveyor import ClientHostSurveyor, PendingRead, Surveyor
-from requorum.inventory import Inventory
 from requorum.inventory.decisions import with_decisions
 from requorum.remote import LocalRunner, Remote, UnexpectedOutputError
 from requorum.remote.dialler import Dialler, Silence
 from requorum.remote.etcd_login import EtcdLogin
 from requorum.run.base_run import BaseRun, ByType
+from requorum.run.change import Shell
 from requorum.run.executor import Executor
 from requorum.run.patroni.plan import PatroniPlan
 from requorum.run.roles import CONTROL_NODE
@@ -81,7 +81,7 @@ class Run(BaseRun):
 
     def _open(self, unreached: Mapping[str, Silence | None]) -> None:
         """Create what each process has for itself. `unreached` are the hosts that have not responded yet."""
-        self._open_journal()
+        super().__post_init__()
         self._roles: Roles | None = None
         hosts = (*self.inventory.etcd.hosts, *self.inventory.client_hosts)
         self.diallers = {h.name: Dialler(h, unreached[h.name]) for h in hosts if h.name in unreached}
@@ -122,11 +122,9 @@ class Run(BaseRun):
         return True
 
     def __getstate__(self) -> dict[str, Any]:
-        """Return what a worker needs: the fields. It opens its own connections, journal and lock."""
-        shared = {attribute.name: getattr(self, attribute.name) for attribute in fields(self)}
-        return shared | {
-            "diallers": {name: handover for name, dialler in self.diallers.items() if (handover := dialler.handover)}
-        }
+        """Also pass on what the diallers know of the hosts that have not responded."""
+        handovers = {name: handover for name, dialler in self.diallers.items() if (handover := dialler.handover)}
+        return super().__getstate__() | {"diallers": handovers}
 
     def __setstate__(self, state: dict[str, Any]) -> None:
         self.__dict__.update(state)
@@ -262,6 +260,9 @@ class Run(BaseRun):
         names = {*self.hosts(Role.AFFECTED), *self.hosts(Role.CA_HOSTS)}
         return [facts for name, facts in self.reached.items() if name in names]
 
+    def is_fenced(self, host: str) -> bool:
+        return host in self.reached and self.reached[host].fenced
+
     def has_lost_marker(self, host: str) -> bool:
         """Return whether a host is the survivor of the resumed recovery and has lost its marker."""
         resumed = [marker for marker in self.own_markers if marker.survivor == host]
@@ -346,7 +347,7 @@ class Run(BaseRun):
         tasks, bump = [task for platform in self.platforms for task in platform.manual_tasks(self)], self.bump
         if bump and bump.clients_to_restart and not self.inventory.masters:  # that platform lists the clients itself
             tasks.insert(0, bump.task)
-        tasks[:0] = map(Lasting, self.current_diagnosis.plan(PatroniPlan).tasks)
+        tasks[:0] = self.current_diagnosis.plan(PatroniPlan).tasks
         tasks += map(Lasting, self.current_diagnosis.plan(PostponedRepairs).tasks)
         return [warning, *tasks] if (warning := self.second_cluster_warning()) else tasks
 
@@ -397,10 +398,16 @@ class Run(BaseRun):
         joiners = [facts for name, facts in reached.items() if name in diagnosis.joiners]
         return {f.name for f in joiners if is_added(f, reached[diagnosis.survivor], diagnosis.removals)}
 
+    def member_settings(self) -> list[MemberSettings]:
+        others = self.current_diagnosis.others  # They are outside the cluster, even if they serve.
+        members = [facts for facts in self.reached.values() if facts.has_data and facts.name not in others]
+        return [read_member_settings(facts) for facts in members]
+
     def executor(self, step: str) -> Executor:
         local = LocalRunner(CONTROL_NODE, self._record_command)
+        shells: dict[str, Shell] = {**self.remotes, CONTROL_NODE: local}
         return Executor(
-            {**self.remotes, CONTROL_NODE: local}, self.journal, step, model=self.model, alive=self.has_controller
+            shells, self.journal, step, model=self.model, alive=self.has_controller, fetched=self.backup_folder
         )
 
     def close(self) -> None:
@@ -408,13 +415,6 @@ class Run(BaseRun):
         for resource in (*self.diallers.values(), *self.remotes.values(), *self.resources.by_type.values(), self.lock):
             if resource is not None and hasattr(resource, "close"):
                 resource.close()
-
-
-def new_run(
-    mode: Mode, inventory: Inventory, reports: Path, argv: tuple[str, ...], platforms: Sequence[Platform[Run]]
-) -> Run:
-    """Create a run on hosts, with its own directory under `reports`."""
-    return Run.create(mode, inventory, reports, argv, platforms=platforms)
 
 
 def on_hosts(run: BaseRun) -> Run:

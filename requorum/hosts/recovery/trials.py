@@ -18,15 +18,15 @@ from requorum.hosts.changes import sandbox
 from requorum.hosts.diagnosis.preflight.requirements import check_etcdutl, check_sandbox
 from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.launchers.facts.runtime import TOOL, TOOLS
-from requorum.hosts.launchers.runtimes.image_tools import (
+from requorum.hosts.recovery.fixtures.cluster import Cluster
+from requorum.hosts.runtimes.image_tools import (
     DIRECTORY_FUNCTIONS,
     IS_DORMANT_FUNCTION,
     NO_PLACE,
     NO_PLACE_ADVICE,
     ExtractTools,
 )
-from requorum.hosts.launchers.runtimes.registry import runtime_of
-from requorum.hosts.recovery.fixtures.cluster import Cluster
+from requorum.hosts.runtimes.registry import runtime_of
 from requorum.remote import harmless
 from requorum.remote.answers import parse_answer
 

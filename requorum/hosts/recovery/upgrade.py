@@ -11,8 +11,8 @@ from requorum.hosts.diagnosis.verdict.result import HostDiagnosis
 from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.recovery.fixtures.cluster import Cluster, EtcdMember
 from requorum.hosts.recovery.run import Run
+from requorum.plugin.steps.checks import report_upgrade
 from requorum.plugin.steps.step import current_step
-from requorum.plugin.steps.upgrade import report_upgrade
 from requorum.remote import RemoteError
 from requorum.run.upgrade import ServingMember, read_member_obstacles
 

@@ -9,11 +9,11 @@ from contextlib import contextmanager
 from dataclasses import dataclass, replace
 from functools import cached_property
 from pathlib import Path
+from typing import BinaryIO
 
 from requorum.common.shell import call
 from requorum.etcd.storage import raft_snapshot
 from requorum.etcd.storage.backend import Db, read_db
-from requorum.etcd.storage.control_plane import has_kubernetes_write
 from requorum.etcd.storage.data_dir import Crash, DataDir, inspect_data, may_have_missed_user_keys, unreadable
 from requorum.etcd.storage.errors import DataError
 from requorum.etcd.storage.expected_state import Prediction, predict
@@ -90,7 +90,7 @@ def read_settled(read: Callable[[], DataDir], *, is_in_use: bool = True) -> Data
     except LocalDiskFullError:
         raise
     except RemoteError as error:
-        return unreadable(str(error), unread=True)
+        return replace(unreadable(str(error), unread=True), may_be_disk_fault=error.may_be_disk_fault)
 
 
 @dataclass(frozen=True)
@@ -107,7 +107,7 @@ class _MemberFiles:
         """The output of `raft_snapshot.command`. An incomplete one would make intact data look damaged."""
         result = self.remote.run(raft_snapshot.command(self.snap, self.wal), seconds=60, clients_data=True)
         if result.exit != 0:
-            expected, advice = f"a list of {self.snap} and {self.wal}", "Check their disks (dmesg). Then rerun."
+            expected, advice = f"a list of {self.snap} and {self.wal}", "Rerun."
             raise RemoteError(self.remote.name, expected=expected, found=result.stderr.strip(), advice=advice)
         return result.stdout
 
@@ -136,7 +136,7 @@ class _MemberFiles:
             return False
         path = f"{self.snap}/{name}"
         try:
-            with temp_directory() as directory, fetch_database(self.remote, path, directory).open("rb") as file:
+            with _open_fetched(self.remote, path) as file:
                 size, blocks = os.fstat(file.fileno()).st_size, iter(lambda: file.read(1 << 20), b"")
                 return raft_snapshot.has_valid_checksum(size, next(blocks, b""), blocks)
         except DataError as error:  # the transfer has failed, which says nothing about the file
@@ -179,9 +179,7 @@ def _hash_records(remote: Remote, wal_dir: str, end: LogEnd) -> str:
     """Return the SHA-256 of the records in the newest segment. Raises RemoteError."""
     script = f"#: hash the WAL\nset -o pipefail{SHA256}{call('sha256_of', end.offset, f'{wal_dir}/{end.segment}')}"
     result = remote.run(harmless(script), seconds=wal_cache.STALL_SECONDS)
-    return parse_answer(
-        remote.name, result, str.strip, f"the checksum of {end.segment}", "Check its disk (dmesg). Then rerun."
-    )
+    return parse_answer(remote.name, result, str.strip, f"the checksum of {end.segment}")
 
 
 def predict_keys(remote: Remote, facts: HostFacts, data: DataDir, commit: int, *, may_vote: bool = False) -> Prediction:
@@ -193,14 +191,6 @@ def predict_keys(remote: Remote, facts: HostFacts, data: DataDir, commit: int, *
         return _predict(remote, facts, unapplied, commit)
 
 
-def has_unapplied_kubernetes_write(remote: Remote, facts: HostFacts, data: DataDir) -> bool:
-    """Return whether a write that only the WAL has is to a key of Kubernetes. Raises DataError and RemoteError."""
-    if data.unapplied_writes == 0:
-        return False
-    with _unapplied(remote, facts, data, data.last_keepable_index, may_vote=True) as unapplied:
-        return any(has_kubernetes_write(entry.data) for entry in unapplied.entries)
-
-
 def stored_digests(remote: Remote, facts: HostFacts, revision: int = 0) -> KeyDigests | None:
     """Return `read_digests` for a member without quorum. Raises DataError and RemoteError.
 
@@ -210,13 +200,11 @@ def stored_digests(remote: Remote, facts: HostFacts, revision: int = 0) -> KeyDi
     if not ((data and data.db) or facts.db_only_revision):
         raise DataError(f"on {facts.name}, {data.description if data else 'there is no data'}")
     if data is None or data.error or data.log is None:
-        database = f"{facts.conf.snap_dir}/db"
-        with temp_directory() as directory, fetch_database(remote, database, directory).open("rb") as file:
+        with _open_fetched(remote, f"{facts.conf.snap_dir}/db") as file:
             return read_digests(FileImage(file), (), facts.machine.etcd_version, revision)
     with (
         _unapplied(remote, facts, data, data.log.last_index, may_vote=True) as unapplied,
-        temp_directory() as directory,
-        fetch_database(remote, unapplied.database, directory).open("rb") as file,
+        _open_fetched(remote, unapplied.database) as file,
     ):
         return read_digests(FileImage(file), unapplied.entries, facts.machine.etcd_version, revision)
 
@@ -262,10 +250,7 @@ def _unapplied(
     newest, first_needed = SEGMENTS, max(data.consistent_index, log.snapshot_index) + 1
     written = _estimate_written(data.db) if data.db else 0
     while True:
-        with wal_cache.segments(remote, facts.conf.wal_dir, newest, written, applied=data.consistent_index) as (
-            segments,
-            scan,
-        ):
+        with wal_cache.segments(remote, files.wal, newest, written, applied=data.consistent_index) as (segments, scan):
             reread, entries = scan.read(segments, data.consistent_index)
             has_grown = reread.end != log.end or reread.commit != log.commit
             if (reread.last_term, reread.last_index) != data.last if may_vote else has_grown:
@@ -278,10 +263,8 @@ def _unapplied(
 
 
 def _predict(remote: Remote, facts: HostFacts, unapplied: _Unapplied, commit: int) -> Prediction:
-    with temp_directory() as directory:
-        image = fetch_database(remote, unapplied.database, directory)
-        with image.open("rb") as file:
-            return predict(FileImage(file), unapplied.entries, commit, facts.machine.etcd_version)
+    with _open_fetched(remote, unapplied.database) as file:
+        return predict(FileImage(file), unapplied.entries, commit, facts.machine.etcd_version)
 
 
 def _require_snapshot_applied(files: _MemberFiles, log: Log, applied: int, commit: int) -> None:
@@ -323,9 +306,15 @@ def fetch_database(remote: Remote, path: str, directory: Path, *, is_serving: bo
 
 
 @contextmanager
+def _open_fetched(remote: Remote, path: str) -> Iterator[BinaryIO]:
+    with temp_directory() as directory, fetch_database(remote, path, directory).open("rb") as file:
+        yield file
+
+
+@contextmanager
 def fetched_store(remote: Remote, database: str) -> Iterator[SnapshotStore]:
     """Fetch a database that etcd is not writing to, and yield its store. Raises DataError and RemoteError."""
-    with temp_directory() as directory, fetch_database(remote, database, directory).open("rb") as file:
+    with _open_fetched(remote, database) as file:
         yield SnapshotStore(FileImage(file))
 
 

@@ -21,13 +21,13 @@ from mmap import ACCESS_READ
 from pathlib import Path
 from typing import IO
 
+from requorum.common.files import atomic_file
 from requorum.etcd.storage.data_dir import WalScan
 from requorum.etcd.storage.wal.decode import Content, Padded
 from requorum.hosts.facts.state import wal_files
 from requorum.hosts.facts.state.abridged_wal import BEGINNING, Abridgement, FailedProofError, receive_abridged
 from requorum.hosts.facts.state.wal_files import NO_STAMP, Header, Known
 from requorum.remote import Remote, RemoteError, temp_directory, transfer
-from requorum.remote.atomic_file import atomic_file
 from requorum.remote.channel import Sink
 from requorum.remote.watch import watch_read
 
@@ -211,7 +211,7 @@ def _update(copy: WalCopy, remote: Remote, wal_dir: str, newest: int, size: int,
                 remote.name,
                 expected=f"the newest {newest} WAL segments in {wal_dir}",
                 found=str(error),
-                advice="Check that the WAL can be read (dmesg), and that no login script prints anything. Then rerun.",
+                advice="Check that no login script prints anything, and that `dd` and `head` work there. Then rerun.",
             ) from None
 
 

@@ -8,7 +8,7 @@ from typing import TypeVar
 from requorum.common.parsing.errors import FileContentError
 from requorum.etcd.api.timeouts import has_timed_out
 from requorum.hosts.facts.marker import DamagedMarkerError
-from requorum.remote import Output
+from requorum.remote import Output, Remote, RemoteError
 from requorum.remote.answers import NOT_UNDERSTOOD, TIMEOUT_EXITS, UnexpectedOutputError, describe_read
 from requorum.run.unknown import Needed
 
@@ -24,6 +24,14 @@ _PARSED_DESPITE_TIMEOUT = frozenset({"api", "v2", "versions", "members"})
 
 def is_incomplete(output: Output) -> bool:
     return output.exit in TIMEOUT_EXITS or output.truncated
+
+
+def read_if_possible(remote: Remote, command: str, seconds: float) -> str:
+    """Return the output of a probe that no verdict needs. One that fails has found nothing."""
+    try:
+        return remote.run(command, seconds=seconds).stdout
+    except RemoteError:
+        return ""
 
 
 class Answers:

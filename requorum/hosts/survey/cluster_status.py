@@ -15,9 +15,7 @@ from requorum.run.diagnosis import Diagnosis
 def cluster_status(inventory: Inventory, reached: Collection[HostFacts], diagnosis: Diagnosis) -> ClusterStatus:
     """Return the status from a survey and the control node's backups. No host is contacted."""
     sizes = [(database_bytes(f), quota_bytes(f)) for f in reached if f.api.status or (f.data and f.data.db)]
-    fullest = (
-        max(sizes, key=lambda usage: (usage[0] / usage[1] if usage[1] else 0, usage[0])) if sizes else (None, None)
-    )
+    fullest = max(sizes, key=lambda usage: (usage[0] / usage[1] if usage[1] else 0, usage[0]), default=(None, None))
     expiries = [(end, facts.machine.clock) for facts in reached for end in _certificate_expiries(facts)]
     return replace(
         status_without_members(inventory, diagnosis),

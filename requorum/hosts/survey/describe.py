@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Mapping, Sequence
-from datetime import datetime, timezone
 
 from requorum.audit.journal.records import DataState, MemberState, StoreMeasured
 from requorum.common.times import journal_time
@@ -145,7 +144,7 @@ def leader_lost_at(hosts: Iterable[HostFacts]) -> str:
     """Return when the last of these members lost its leader; empty if no service log shows that."""
     losses = (find_leader_loss(facts.contact) for facts in hosts if facts.data)
     times = [at for at in losses if at is not None]
-    return journal_time(datetime.fromtimestamp(max(times), timezone.utc)) if times else ""
+    return journal_time(max(times)) if times else ""
 
 
 def has_restore_started(reached: Sequence[HostFacts]) -> bool:

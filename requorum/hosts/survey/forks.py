@@ -6,7 +6,7 @@ A member's revision does not show whether the others have its writes, because th
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
-from contextlib import ExitStack, contextmanager, suppress
+from contextlib import contextmanager, suppress
 from dataclasses import replace
 
 from requorum.etcd.storage.data_dir import DataDir, unreadable
@@ -49,8 +49,7 @@ def read_forks(
 ) -> dict[str, Fork]:
     """Return how a member's WAL differs from each of the others'. Raises RemoteError."""
     forks = {}
-    with ExitStack() as opened:
-        own = opened.enter_context(readable_wal(remotes[facts.name], facts.conf.wal_dir))
+    with readable_wal(remotes[facts.name], facts.conf.wal_dir) as own:
         for other in others:
             with readable_wal(remotes[other.name], other.conf.wal_dir) as theirs, suppress(DataError):
                 if fork := find_fork(own, theirs, data.consistent_index or 0):

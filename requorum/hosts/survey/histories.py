@@ -22,6 +22,7 @@ from requorum.hosts.diagnosis.assessment.histories import find_hosts_to_compare,
 from requorum.hosts.diagnosis.assessment.origins import is_initial_member, is_restored, revision_of
 from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.storage.member_data import SEGMENTS, read_data, read_settled
+from requorum.hosts.survey.answers import read_if_possible
 from requorum.hosts.survey.forks import with_forks
 from requorum.remote import Remote, RemoteError, harmless
 from requorum.remote.probes.database import read_database
@@ -43,7 +44,7 @@ def read_histories(
 
 def _with_keyless(remotes: Mapping[str, Remote], reached: Mapping[str, HostFacts]) -> dict[str, HostFacts]:
     """Read the users, roles and leases, if a member that cannot start has a database to compare."""
-    is_needed = any(has_unusable_data(facts) and stored_revision(facts) > 1 for facts in reached.values())
+    is_needed = any(has_unusable_data(facts) and stored_revision(facts) > 0 for facts in reached.values())
     if not is_needed:
         return dict(reached)
 
@@ -141,7 +142,7 @@ def _is_in_doubt(reached: Sequence[HostFacts]) -> bool:
     """Return whether a member with data is outside the quorum, or the healthy members' responses do not fit together.
 
     Within one cluster an entry adds at most one revision. A member that is applying entries may also raise a doubt.
-    So does a failed voter, or a kubeadm cluster with only one, because an emptied member may have made the quorum.
+    So does a failed voter, or any kubeadm node, because emptied members may have made the quorum.
     """
     healthy = [facts.api for facts in reached if facts.api.is_healthy]
     lists = {frozenset(m.id for m in api.members.members) for api in healthy if api.members is not None}
@@ -152,17 +153,14 @@ def _is_in_doubt(reached: Sequence[HostFacts]) -> bool:
         or len(lists) > 1
         or len({api.status.member_id for api in healthy if api.status}) < len(healthy)
         or any(count > len(healthy) for count in voters.values())
-        or any(facts.advisor.implies_control_plane and voters.get(facts.name) == 1 for facts in reached)
+        or any(facts.advisor.implies_control_plane for facts in reached)
         or any(abs(a.revision - b.revision) > abs(a.raft_index - b.raft_index) for a, b in pairs)
     )
 
 
 def _has_short_wal(remote: Remote, facts: HostFacts) -> bool:
     """Return whether the segments that a survey reads are the whole WAL."""
-    try:
-        listed = remote.run(harmless(f"ls {shlex.quote(facts.conf.wal_dir)}"), seconds=15).stdout.split()
-    except RemoteError:
-        return False
+    listed = read_if_possible(remote, harmless(f"ls {shlex.quote(facts.conf.wal_dir)}"), 15).split()
     sequence = [name.partition("-")[0] for name in listed if name.endswith(".wal")]
     return "0" * 16 in sequence and len(sequence) <= SEGMENTS
 

@@ -16,7 +16,10 @@ from requorum.hosts.facts.machine.running import RunningEtcd
 from requorum.hosts.facts.network import peers
 from requorum.hosts.facts.state import service_log
 from requorum.hosts.launchers.facts.process import Process
-from requorum.remote import Remote, RemoteError, harmless
+from requorum.hosts.survey.answers import read_if_possible
+from requorum.remote import Remote, harmless
+
+_SECONDS = 45
 
 
 def observe(remote: Remote, facts: HostFacts, *, is_thorough: bool = False) -> Activity | None:
@@ -25,10 +28,10 @@ def observe(remote: Remote, facts: HostFacts, *, is_thorough: bool = False) -> A
     if process is None or facts.api.is_healthy or (has_status and not is_thorough):
         return None
     command = activity.command(facts.conf, process.pid, has_status=has_status, is_thorough=is_thorough)
-    observed = activity.parse(_output(remote, harmless(command)), process)
+    observed = activity.parse(read_if_possible(remote, harmless(command), _SECONDS), process)
     if not is_thorough:
         return observed
-    log = _output(remote, service_log.ERRORS_COMMAND)
+    log = read_if_possible(remote, service_log.ERRORS_COMMAND, _SECONDS)
     errors = service_log.parse_errors(log, process)
     return replace(observed, errors=errors, logged_causes=service_log.parse_causes(log, process))
 
@@ -41,7 +44,7 @@ def ask_process(remote: Remote, facts: HostFacts) -> RunningEtcd | None:
         return None
     command = running.command(facts.conf, process, may_have_leader=status is None or bool(status.leader))
     member_id = facts.data.node_id if facts.data else None
-    return running.parse(_output(remote, harmless(command)), facts.conf, process, member_id)
+    return running.parse(read_if_possible(remote, harmless(command), _SECONDS), facts.conf, process, member_id)
 
 
 def should_have_leader(reached: Collection[HostFacts]) -> bool:
@@ -62,7 +65,7 @@ def probe_members(remotes: Mapping[str, Remote], reached: Collection[HostFacts])
     def links_of(facts: HostFacts) -> tuple[peers.Link, ...]:
         process, targets = process_of(facts), [(name, url) for name, url in urls if name != facts.name]
         command = peers.command(facts.conf, process.pid if process else 0, targets)
-        return peers.parse(_output(remotes[facts.name], harmless(command)), facts.name, targets)
+        return peers.parse(read_if_possible(remotes[facts.name], harmless(command), _SECONDS), facts.name, targets)
 
     def activity_of(facts: HostFacts) -> Activity | None:
         is_explained = facts.activity and facts.activity.state is not State.WAITING
@@ -87,11 +90,3 @@ def process_of(facts: HostFacts) -> Process | None:
     """Return the member's process; None if there is none, or if several use its data."""
     own = [process for process in facts.processes if process.has_arguments and process.uses_data_of(facts.conf)]
     return own[0] if len(own) == 1 else None
-
-
-def _output(remote: Remote, command: str) -> str:
-    """Return a probe's output. One that fails has found nothing."""
-    try:
-        return remote.run(command, seconds=45).stdout
-    except RemoteError:
-        return ""

@@ -22,8 +22,8 @@ from requorum.hosts.diagnosis.hazards.misplaced_data import is_empty_host, lists
 from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.facts.machine.nearby_data import ExtraWrites, NearbyData
 from requorum.hosts.facts.without_member import HostWithoutMember
-from requorum.hosts.launchers.discovery.emptied_facts import search_data
 from requorum.hosts.storage.member_data import read_data, read_settled
+from requorum.hosts.survey.discovery.emptied_facts import search_data
 from requorum.hosts.survey.forks import readable_wal
 from requorum.hosts.survey.histories import have_common_record
 from requorum.remote import LocalDiskFullError, Remote, RemoteError

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 import shlex
 from collections.abc import Callable
 from contextlib import suppress
@@ -15,14 +16,16 @@ from requorum.common.wording import command, lines
 from requorum.etcd.api.metrics import WANTED_PATTERN, Metrics, parse_metrics
 from requorum.etcd.storage.errors import DataError
 from requorum.etcd.storage.usage import Usage
+from requorum.hosts.changes.etcd_client import HostClient
+from requorum.hosts.diagnosis.advice import advise_edit
 from requorum.hosts.diagnosis.preflight.capacity import QUOTA, running_quota
 from requorum.hosts.diagnosis.preflight.space import Use, check_space
 from requorum.hosts.diagnosis.wording import etcdctl
 from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.facts.machine.running import HTTP_GET, list_metrics_urls
 from requorum.hosts.facts.shell import CTL
-from requorum.hosts.launchers.advice import advise_edit
 from requorum.hosts.launchers.facts.process import Process
+from requorum.hosts.survey.answers import read_if_possible
 from requorum.hosts.survey.leaderless import process_of
 from requorum.remote import Remote, RemoteError, harmless
 from requorum.run.performance.facts import (
@@ -57,9 +60,7 @@ class HostMember(Member):
         return parse_commits(self._run(f"#: time a commit\n{CTL}{_functions()}{request}"))
 
     def _run(self, script: str) -> str:
-        with suppress(RemoteError):
-            return self.remote.run(harmless(script), seconds=30).stdout
-        return ""
+        return read_if_possible(self.remote, harmless(script), 30)
 
     def measure_live_bytes(self) -> int | None:
         with suppress(DataError, OSError, RemoteError, ValueError):
@@ -68,6 +69,15 @@ class HostMember(Member):
 
     def check_room(self, needed: int) -> list[Problem]:
         return check_space(self.facts, [Use("data", needed, "the defragmented database")])
+
+    def read_shortest_lease(self) -> float | None:
+        with suppress(RemoteError):
+            return HostClient(self.remote).read_shortest_lease()
+        return None
+
+    @property
+    def probe_seconds(self) -> float:
+        return self.facts.unit.liveness_seconds or math.inf
 
     def compact_command(self, revision: int) -> str:
         arguments = f"compact --physical {revision} --command-timeout=10m"

@@ -11,7 +11,7 @@ from dataclasses import dataclass, field, replace
 from requorum.common.wording import as_sentence, lines
 from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.facts.without_member import EmptiedHost, HostWithoutMember
-from requorum.hosts.launchers.discovery.discover import Hints
+from requorum.hosts.survey.discovery.discover import Hints
 from requorum.hosts.survey.surveyor import Attempt, ReprovisionedError, Surveyor, UndiscoveredError
 from requorum.inventory.launching import START_COMMAND, STOP_COMMAND, VALUE
 from requorum.inventory.model import Launching

@@ -24,7 +24,7 @@ from requorum.etcd.storage.backend import Db, read_db
 from requorum.etcd.storage.data_dir import Crash, DataDir, Trial, unreadable
 from requorum.etcd.storage.errors import DataError
 from requorum.etcd.tls.certificates import UNREAD
-from requorum.hosts.diagnosis.addresses import is_stalled, names_to_resolve, with_move, without_foreign_response
+from requorum.hosts.diagnosis.addresses import is_stalled, names_to_resolve, with_move
 from requorum.hosts.diagnosis.hazards.misplaced_data import is_empty_host
 from requorum.hosts.diagnosis.lineage import drop_finished_markers
 from requorum.hosts.diagnosis.preflight.running import is_in_quorum
@@ -45,20 +45,22 @@ from requorum.hosts.facts.without_member import EmptiedHost, HostWithoutMember
 from requorum.hosts.launchers.containers import pod
 from requorum.hosts.launchers.containers.docker import project_of
 from requorum.hosts.launchers.containers.mounts import remapped_directories
-from requorum.hosts.launchers.discovery.discover import Hints, can_help_peers
-from requorum.hosts.launchers.discovery.emptied import EmptiedError, discover_unless_emptied
-from requorum.hosts.launchers.discovery.observation import find_strangers
 from requorum.hosts.launchers.facts import compose_settings, config_files, preamble, process
 from requorum.hosts.launchers.facts.discovery_errors import DiscoveryError, unreadable_file
 from requorum.hosts.launchers.facts.observed import launcher_of
 from requorum.hosts.launchers.facts.service import Unit
-from requorum.hosts.launchers.runtimes.registry import parse_unit
 from requorum.hosts.platform import Platform
+from requorum.hosts.runtimes.registry import parse_unit
 from requorum.hosts.storage.member_data import read_data, read_settled
-from requorum.hosts.survey.answers import RERUN, Answers, is_incomplete
+from requorum.hosts.survey.answers import RERUN, Answers, is_incomplete, read_if_possible
+from requorum.hosts.survey.damage import with_damage
+from requorum.hosts.survey.discovery.discover import Hints, can_help_peers
+from requorum.hosts.survey.discovery.emptied import EmptiedError, discover_unless_emptied
+from requorum.hosts.survey.discovery.observation import find_strangers
 from requorum.hosts.survey.histories import find_unrelated, read_histories
 from requorum.hosts.survey.leaderless import observe, probe_members, should_have_leader
 from requorum.hosts.survey.nearby import read_leftover_data, read_nearby_data
+from requorum.hosts.survey.responder import with_own_response
 from requorum.hosts.survey.retired import as_retired
 from requorum.hosts.survey.without_login import probe_quorum
 from requorum.inventory.model import Launching
@@ -218,9 +220,8 @@ class Surveyor:
         reached |= self._with_histories(reached)
         nearby = [name for name, facts in reached.items() if facts.machine.nearby_data or facts.machine.volume_data]
         reached |= each(nearby, "data", lambda name: read_nearby_data(self.remotes, reached[name], [*reached.values()]))
-        retired = {
-            name: host for name, host in survey.items() if type(host) is HostWithoutMember
-        }  # not the emptied ones
+        # This leaves out the emptied hosts.
+        retired = {name: host for name, host in survey.items() if type(host) is HostWithoutMember}
         survey |= each(
             retired,
             "data",
@@ -276,7 +277,7 @@ class Surveyor:
         surveyed = self.read_or_unreachable(name, known)
         if not isinstance(surveyed, HostFacts):
             return surveyed
-        facts = without_foreign_response(surveyed)
+        facts = with_own_response(surveyed, self.data)
         self._readers.begin(name, "data")
         if facts.api.denied:
             facts = probe_quorum(self.remotes[name], facts)
@@ -285,6 +286,8 @@ class Surveyor:
         if _is_unhealthy_member(facts):
             is_undisturbed = isinstance(known, HostFacts) and _has_not_ended(known, facts)
             facts = self.with_data(facts, may_have_ended=not is_undisturbed)
+            if isinstance(known, HostFacts) and known.database_damage:  # Only an inspection would find it again.
+                facts = with_damage(facts, known.database_damage)
         elif not facts.api.is_healthy:
             # The log usually outlasts the data. It is read while the other hosts' data is.
             is_idle = isinstance(known, HostFacts) and not known.processes and not facts.processes
@@ -527,10 +530,7 @@ class Surveyor:
 
     def contact(self, facts: HostFacts) -> tuple[Event, ...]:
         """Return what a member's service log shows of its contact with its peers; nothing if it cannot be read."""
-        try:
-            return parse_contact(self.remotes[facts.name].run(service_log.CONTACT_COMMAND, seconds=15).stdout)
-        except RemoteError:
-            return ()
+        return parse_contact(read_if_possible(self.remotes[facts.name], service_log.CONTACT_COMMAND, 15))
 
     def _recall_contact(self, facts: HostFacts) -> tuple[Event, ...]:
         self.contacts[facts.name] = merge_readings(self.contacts.get(facts.name, ()), self.contact(facts))
@@ -540,17 +540,12 @@ class Surveyor:
         """Return how a member crashes on its data; None if it responds, or if its service log shows no such crash."""
         if facts.api.status is not None:
             return None
-        try:  # not recorded: etcd may log keys
-            return parse_crash(self.remotes[facts.name].run(service_log.CRASH_COMMAND, seconds=20).stdout)
-        except RemoteError:
-            return None
+        # The output is not recorded, because etcd may log keys.
+        return parse_crash(read_if_possible(self.remotes[facts.name], service_log.CRASH_COMMAND, 20))
 
     def ending(self, facts: HostFacts) -> Ending | None:
         """Return how etcd last ended; None if that is unknown, was deliberate, or is long ago."""
-        try:
-            return ending.parse(self.remotes[facts.name].run(ending.COMMAND, seconds=30).stdout)
-        except RemoteError:
-            return None
+        return ending.parse(read_if_possible(self.remotes[facts.name], ending.COMMAND, 30))
 
     def data(self, facts: HostFacts) -> DataDir:
         """Read a member's data directory. Failures are reported in `error`, except that LocalDiskFullError is raised."""
@@ -793,7 +788,8 @@ def _as_remote_error(error: DiscoveryError) -> UnexpectedOutputError:
         converted.other_advice = error.commands_advice.remark
     if isinstance(converted, IdleHostError):
         converted.has_no_definition = error.has_no_definition
-        unidentified = HostWithoutMember(problem.host, reason, error.host_remedy, stop_command=error.stop_command)
+        unidentified = HostWithoutMember(problem.host, reason, error.join_advice, stop_command=error.stop_command)
+        unidentified = replace(unidentified, is_reset_node=error.is_reset_node)
         if traces and not error.is_blank:
             unidentified = replace(unidentified, folders=traces.data, neighbours=tuple(error.other_clusters))
         facts = error.facts if isinstance(error, EmptiedError) else unidentified

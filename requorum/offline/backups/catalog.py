@@ -12,7 +12,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from requorum.common import invocation
-from requorum.common.parsing.backup_names import MANIFEST
+from requorum.common.parsing.backup_names import GITIGNORE, MANIFEST
 from requorum.common.parsing.location import Location
 from requorum.offline.backups import format as backup_dir
 from requorum.offline.backups.comparison import Comparison
@@ -174,7 +174,7 @@ def _reason_to_keep(old: Backup, new: Backup, kept: list[Backup]) -> str:
     for host in new.manifest.missing:
         if backup_dir.config_archive(host) in old.manifest.contents.keys() - saved:
             return f"it has the last saved configuration of {host}"
-    if added := sorted(set(old.folder.names()) - {MANIFEST, *old.manifest.files}):
+    if added := sorted(set(old.folder.names()) - {GITIGNORE, MANIFEST, *old.manifest.files}):
         return f"Requorum did not write {added[0]} in it"
     return ""
 

@@ -244,9 +244,7 @@ def _match_snapshot(backup: Backup, keys: Sequence[KeyValue], with_values: Seque
                     written = [record for _, name, record in records if revision_of(name)[0] == key.mod_revision]
                     if any(_is_record_of(record, key, has_value=sample is with_values) for record in written):
                         matches.append(True)
-                    elif not written or len(written) < len(
-                        records
-                    ):  # Otherwise the transaction began on an unread page.
+                    elif not written or len(written) < len(records):  # Or else the write began on an unread page.
                         matches.append(False)
     except (OSError, DataError):
         return []

@@ -20,6 +20,7 @@ from pathlib import Path
 from types import ModuleType
 from typing import IO, Any
 
+from requorum.common.parsing.text_file import NotTextError, decode_text
 from requorum.offline.backups.file_types import ZSTD, format_of
 
 BLOCK = 1 << 20
@@ -155,21 +156,25 @@ def _read(path: Path) -> bytes:
 
 def _load(age: ModuleType, path: Path) -> list[Any]:
     try:
-        content = _read(path).strip()
+        content = _read(path)
     except OSError as error:
         raise IdentityError(f"the key file {path} cannot be read: {error.strerror}") from None
     if len(content) > MAX_KEY_FILE_BYTES:
         raise IdentityError(f"{path} is too large to be a key file")
-    if content.startswith((b"age-encryption.org/", b"-----BEGIN AGE")):
+    if content.lstrip().startswith((b"age-encryption.org/", b"-----BEGIN AGE")):
         raise IdentityError(f"{path} has a passphrase", "Decrypt the key with `age -d`, and name that copy.")
-    if content.startswith(b"-----BEGIN"):
+    try:
+        text = decode_text(content).strip()
+    except NotTextError as error:
+        raise IdentityError(f"the key file {path} cannot be read: {error}") from None
+    if text.startswith("-----BEGIN"):
         try:
-            return [age.ssh.Identity.from_buffer(content + b"\n")]
+            return [age.ssh.Identity.from_buffer(f"{text}\n".encode())]
         except age.IdentityError:
             advice = "Name another key, or remove the passphrase from a copy with `ssh-keygen -p -f COPY`."
             raise IdentityError(f"{path} has a passphrase, or is no Ed25519 or RSA key of SSH", advice) from None
     identities: list[Any] = []
-    for number, line in enumerate(map(str.strip, content.decode("utf-8-sig", "replace").splitlines()), 1):
+    for number, line in enumerate(map(str.strip, text.splitlines()), 1):
         try:
             if why := next((why for prefix, why in _UNSUPPORTED.items() if line.upper().startswith(prefix)), ""):
                 advice = "Decrypt the file with `age -d`, and give the result to `--restore`."

@@ -13,7 +13,6 @@ A backup in S3 has the same layout. In an encrypted backup, every name except th
 from __future__ import annotations
 
 import errno
-import hashlib
 import json
 import re
 from collections.abc import Mapping
@@ -23,6 +22,8 @@ from pathlib import Path
 from typing import IO, Protocol
 
 from requorum.audit.decoding import decode
+from requorum.audit.journal.records import Checkpoint
+from requorum.common.files import sha256_of
 from requorum.common.parsing.backup_names import ENCRYPTED, MANIFEST, SNAPSHOT
 from requorum.common.parsing.location import Location
 
@@ -154,6 +155,7 @@ class Manifest:
     """The `stamp` of the earliest backup whose history this one is known to continue; empty if there is none."""
     peer_urls: tuple[str, ...] = ()
     """Those of all members. They distinguish two clusters on the same hosts."""
+    checkpoint: Checkpoint | None = None
 
     @property
     def is_encrypted(self) -> bool:
@@ -366,11 +368,3 @@ def list_backups(parent: Path, cluster: str) -> list[Backup]:
         if directory_name(backup.manifest.cluster, backup.manifest.taken_at) == path.name:
             backups.append(backup)
     return backups
-
-
-def sha256_of(stream: IO[bytes]) -> str:
-    """Return the checksum of the rest of a stream. It is read in blocks, since a backup may not fit in memory."""
-    digest = hashlib.sha256()
-    while block := stream.read(1 << 20):
-        digest.update(block)
-    return digest.hexdigest()

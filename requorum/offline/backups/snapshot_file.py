@@ -17,14 +17,13 @@ from requorum.etcd.storage.bolt_reader import Range
 from requorum.etcd.storage.errors import DataError
 from requorum.offline.backups.database_file import NO_META, Database, inspect_database
 from requorum.offline.backups.database_file import FileImage as FileImage
-from requorum.offline.backups.database_file import hash_image as hash_image
 from requorum.offline.backups.key_store import SnapshotStore
 
 ANOTHER_COPY = "Copy the file again from where it was saved, or restore another snapshot."
 _SALVAGE = "Its keys are readable. `requorum salvage` writes them to a new snapshot."
 _NO_CHECKSUM = (
     "has no checksum: it is a copy of a member's database, not the output of `etcdctl snapshot save`. "
-    "Every record is readable, but a damaged value cannot be detected, and writes that were only in the WAL are missing."
+    "Every record is readable, but only its WAL can reveal a damaged value. Writes that were only in the WAL are missing."
 )
 SOURCES = (
     "Give `--restore` a file from `etcdctl snapshot save` or an archive of one, HOST:PATH for such a file on a host, "

@@ -10,10 +10,11 @@ from pathlib import Path
 from threading import Event
 
 from requorum.common import progress
+from requorum.common.files import Digest
 from requorum.common.parsing.backup_names import ENCRYPTED
 from requorum.offline.backups.encryption import BLOCK, encrypted_blocks
 from requorum.offline.backups.format import Backup, Manifest
-from requorum.offline.backups.stores.base import NewBackup, Writer
+from requorum.offline.backups.stores.base import NewBackup
 from requorum.remote import temp_directory
 
 _REASON_WITHHELD = "The output of `requorum backup` gave the reason."
@@ -70,7 +71,7 @@ class Staging:
             )
         return self._new.publish(manifest)
 
-    def _copy(self, path: Path, writer: Writer, cancelled: Event) -> None:
+    def _copy(self, path: Path, writer: Digest, cancelled: Event) -> None:
         blocks = encrypted_blocks(path, self._recipients) if self._recipients else _plain_blocks(path)
         total = 0 if self._recipients else path.stat().st_size
         with closing(blocks), progress.task(f"Store {path.name}", total=total) as task:

@@ -1,4 +1,4 @@
-"""Take etcd's files out of a compressed file, an archive, or the archives in a run's `backup` directory.
+"""Take etcd's files out of a compressed file, an archive, or the archives that a run has fetched.
 
 Formats are recognized by content. No name from an archive is ever used as a path.
 """
@@ -20,10 +20,11 @@ from dataclasses import dataclass, field, replace
 from itertools import groupby
 from pathlib import Path, PurePosixPath
 from types import ModuleType
-from typing import IO, Any
+from typing import IO
 
 from requorum.common import progress
-from requorum.common.parsing.backup_names import SUMS
+from requorum.common.files import Rewound
+from requorum.common.parsing.backup_names import ENCRYPTED, SUMS
 from requorum.common.parsing.utf8 import printable
 from requorum.common.problems import Problem
 from requorum.etcd.snapshot import Snapshot
@@ -106,24 +107,6 @@ def not_unpacked(label: str, reason: str) -> SnapshotError:
     return SnapshotError(Problem("snapshot-compressed", "", f"{label} was not unpacked, because {reason}.", remedy))
 
 
-class _Stream(io.RawIOBase):
-    """A stream whose first bytes can be inspected before it is read. Every read passes the size so far to `check`."""
-
-    def __init__(self, source: IO[bytes], check: Callable[[int], None]) -> None:
-        self.head = source.read(HEAD)
-        self._start, self._source, self._check, self._size = io.BytesIO(self.head), source, check, 0
-
-    def readable(self) -> bool:
-        return True
-
-    def readinto(self, buffer: Any) -> int:
-        data = self._start.read(len(buffer)) or self._source.read(len(buffer))
-        buffer[: len(data)] = data
-        self._size += len(data)
-        self._check(self._size)
-        return len(data)
-
-
 @dataclass
 class Usage:
     """What has been unpacked so far. An archive shares its limits with the archives inside it."""
@@ -200,9 +183,10 @@ class Unpacker:
                     yield from self._read_layer(content, entry.filename, 1)
 
     def _read_layer(self, source: IO[bytes], name: str, depth: int) -> Iterator[tuple[Path, bytes]]:
-        raw = _Stream(source, self._check)
-        file_format, stream = format_of(raw.head), io.BufferedReader(raw)
-        if to := self.select(name, raw.head):
+        head = source.read(HEAD)
+        file_format = format_of(head)
+        stream = io.BufferedReader(Rewound(head, source, self._check))
+        if to := self.select(name, head):
             yield to, b""  # an empty file is created too
             while block := stream.read(_BLOCK):
                 yield to, block
@@ -233,17 +217,21 @@ class Unpacker:
             raise not_unpacked(self.label, "that takes too long")
 
 
+def _plain_name(path: Path) -> str:
+    return path.name.removesuffix(ENCRYPTED)
+
+
 def is_archive(path: Path) -> bool:
-    return path.name.endswith(tuple(_CONTENT))
+    return _plain_name(path).endswith(tuple(_CONTENT))
 
 
 def newest_candidates(archives: list[Path]) -> list[Path]:
     """Return those of a run's archives among which the highest revision is the newest data."""
-    return [path for path in archives if path.name.endswith(_AFTER)] or archives
+    return [path for path in archives if _plain_name(path).endswith(_AFTER)] or archives
 
 
-def read_newest(archives: list[Path], temporary: Path) -> Snapshot:
-    """Return the newest data in the archives of one run. Raises SnapshotError, and OSError if `temporary` is full.
+def read_newest(archives: list[Path], read: Callable[[Path], Snapshot]) -> Snapshot:
+    """Return the newest data in the archives of one run. Raises SnapshotError, and whatever `read` raises for one.
 
     The snapshot from the end of the run wins even over a higher revision, which only a removed member can have had.
     Otherwise the highest revision does, unless the histories differ.
@@ -254,9 +242,11 @@ def read_newest(archives: list[Path], temporary: Path) -> Snapshot:
     skipped: list[Problem] = []
     for archive in newest_candidates(archives):
         try:
-            usable.append(read_archive(archive, temporary))
+            usable.append(read(archive))
         except SnapshotError as error:
-            if archive.name.endswith("-data.tar.gz"):
+            if error.problem.code == "snapshot-encrypted":
+                raise
+            if _plain_name(archive).endswith("-data.tar.gz"):
                 skipped.append(error.problem)
                 continue
             others = [f"--restore {shlex.quote(str(path))}" for path in archives if path != archive]
@@ -271,7 +261,8 @@ def read_newest(archives: list[Path], temporary: Path) -> Snapshot:
     if not usable:
         raise SnapshotError(replace(skipped[0], summary="\n".join(problem.summary for problem in skipped)))
     [newest] = usable
-    why = "the snapshot from the end of that run" if newest.label.endswith(_AFTER) else "which has the highest revision"
+    is_final = newest.label.removesuffix(ENCRYPTED).endswith(_AFTER)
+    why = "the snapshot from the end of that run" if is_final else "which has the highest revision"
     chosen = f"The newest data in {archives[0].parent} is {Path(newest.label).name}, {why}."
     left_out = (f"{problem.summary} It was left out." for problem in skipped)
     return replace(newest, notes=(chosen, *left_out, *newest.notes))
@@ -287,10 +278,11 @@ def _require_one_history(newest: Snapshot, other: Snapshot, archives: list[Path]
         raise SnapshotError(Problem("histories-differ", "", summary, remedy))
 
 
-def read_archive(archive: Path, temporary: Path) -> Snapshot:
+def read_archive(archive: Path, temporary: Path, label: str = "") -> Snapshot:
     """Extract an archive's snapshot or database, and verify it. Raises SnapshotError, and OSError if `temporary` is full."""
     wanted = next(name for suffix, name in _CONTENT.items() if archive.name.endswith(suffix))
-    copy, label = temporary / f"{archive.name}.db", str(archive)
+    copy = temporary / f"{archive.name}.db"
+    label = label or str(archive)
     modified: float | None = None
     sums: list[str] = []
     try:

@@ -17,6 +17,7 @@ from enum import IntEnum
 from functools import cache, lru_cache
 from itertools import count, groupby
 
+from requorum.common.parsing.etcd_messages import K3S_TEMPORARY
 from requorum.offline.logs.quoting import quote_line
 from requorum.offline.logs.situations import (
     AFTER_PANIC,
@@ -117,7 +118,7 @@ def scan(blocks: Iterable[bytes]) -> list[Finding]:
     for text in _whole_lines(blocks):
         if len(first_lines) < 2 and text.strip():
             first_lines += text.strip().split(b"\n", 1)
-        working_line = _count_lines(text, tallies) or working_line
+        working_line = _count_lines(_without_temporary_etcd(text), tallies) or working_line
     _escalate_elections(tallies, working_line)
     findings = []
     for tally in tallies:
@@ -168,12 +169,23 @@ def _escalate_elections(tallies: list[_Tally], working_line: bytes) -> None:
 def _whole_lines(blocks: Iterable[bytes]) -> Iterator[bytes]:
     rest = b""
     for block in blocks:
-        lines, _, rest = (rest + block).rpartition(b"\n")
+        # CR may end a line by itself. The empty line that CRLF then leaves is dropped later.
+        lines, _, rest = (rest + block.replace(b"\r", b"\n")).rpartition(b"\n")
         yield lines
         if len(rest) > _LONGEST_LINE:
             yield rest
             rest = rest[-_OVERLAP:]
     yield rest
+
+
+def _without_temporary_etcd(text: bytes) -> bytes:
+    """Leave out each successful start of k3s's temporary etcd, whose leader and readiness are not the member's."""
+    first, *starts = text.split(K3S_TEMPORARY.encode())
+    kept = [first]
+    for start in starts:
+        _, has_served, rest = start.partition(b"Reconciling bootstrap data")
+        kept.append(rest if has_served else start)
+    return K3S_TEMPORARY.encode().join(kept)
 
 
 def _count_lines(text: bytes, tallies: list[_Tally]) -> bytes:
@@ -231,6 +243,7 @@ def _find_last(ranks: bytes, rank: int, start: int) -> list[int]:
 def _reduce_to_words(text: bytes) -> bytes:
     """Return the same lines with only the words of their messages, and one space before and after each word."""
     text = text.replace(b"\0", b"")  # PowerShell redirects output as UTF-16.
+    text = text.replace("\xa0".encode(), b" ")  # Text that is copied from a web page has no-break spaces.
     if b"\\" in text:
         text = text.replace(b"\\u001b", b"\x1b").replace(b'\\"', b'"')
         for escape in (b"\\n", b"\\t", b"\\u00"):

@@ -384,6 +384,18 @@ SITUATIONS = (
         ended_by=(*_RECONNECTED, *_PEER_REPAIRED), repeats=1,
     ),
     Situation(
+        "certificate-setting", "etcd cannot load its TLS files", ("found a certificate rather than a key",),
+        "A setting such as `cert-file`, `key-file` or `trusted-ca-file` may name the wrong file, or the file is missing "
+        "or damaged. The plan looks for the right file, and names the setting.",
+        _CERTIFICATES,
+        (
+            "found a certificate rather than a key", "PEM inputs may have been switched", "does not match public key",
+            "failed to find any PEM data", "PEM block with type ending in", "PEM block in certificate input",
+            "KeyFile and CertFile", "crt: no such file", "pem: no such file", "key: no such file",
+        ),
+        ended_by=(*_RECONNECTED, *_PEER_REPAIRED), repeats=1,
+    ),
+    Situation(
         "certificate-wrong", "A certificate is rejected",
         ("bad certificate", "unknown authority", "does not match any of DNSNames"),
         "A certificate is missing, has expired, is from another CA, or lacks a name or a usage. The plan checks the "
@@ -393,9 +405,8 @@ SITUATIONS = (
             "bad certificate", "unknown authority", "unknown certificate", "certificate is valid for",
             "certificate is not valid for", "cannot validate certificate", "incompatible key usage",
             "does not match any of DNSNames", "tls: certificate required",
-            "does not match public key", "failed to verify certificate", "failed to verify client", "legacy Common Name",
-            "KeyFile and CertFile", "failed to find any PEM data", "certificate verify failed", "x509: certificate",
-            "client certificate authentication failed", "crt: no such file", "pem: no such file", "key: no such file",
+            "failed to verify certificate", "failed to verify client", "legacy Common Name",
+            "certificate verify failed", "x509: certificate", "client certificate authentication failed",
         ),
         ended_by=(*_RECONNECTED, *_PEER_REPAIRED), repeats=1,
     ),
@@ -420,10 +431,10 @@ SITUATIONS = (
     ),
     Situation(
         "api-missing", "A client asks for an API that is off", ("Failed to get list of machines ... 404 page not found",),
-        "The endpoint answers, but lacks this API. The v2 API is off by default from etcd 3.4 on, so Patroni needs "
-        "`etcd3` instead of `etcd` in its settings. The two APIs do not share their keys, so all nodes of a Patroni "
-        "cluster must use the same one. For v3 over HTTP, check `enable-grpc-gateway` in etcd's settings, and that the "
-        "endpoint is a client port.",
+        "The endpoint answers, but lacks this API. From etcd 3.4 on, each member needs `enable-v2` for the v2 API. "
+        "Without it, Patroni needs `etcd3` instead of `etcd` in its settings. The two APIs do not share their "
+        "keys, so all nodes of a Patroni cluster must use the same one. For v3 over HTTP, check `enable-grpc-gateway` in "
+        "etcd's settings, and that the endpoint is a client port.",
         _CLIENT,
         (
             *_each_with(("page not found",), "Failed to get list of machines", "EtcdException", "got malformed"),

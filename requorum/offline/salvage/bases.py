@@ -66,6 +66,8 @@ class Base:
     """The operator has chosen another history, so its revision says nothing about the result."""
     compacted: int = 0
     """The revision of its last compaction; 0 if there was none, or if that is unknown."""
+    has_auth: bool = False
+    """Its summary shows that authentication is enabled."""
 
     @classmethod
     def of(cls, snapshot: Snapshot) -> Base:
@@ -74,7 +76,12 @@ class Base:
     def with_summary(self, db: Db) -> Base:
         ids = frozenset((*(member.id for member in db.members), *db.removed))
         return replace(
-            self, index=db.consistent_index or 0, revision=db.revision, member_ids=ids, compacted=db.compact_revision
+            self,
+            index=db.consistent_index or 0,
+            revision=db.revision,
+            member_ids=ids,
+            compacted=db.compact_revision,
+            has_auth=db.auth_enabled,
         )
 
     def precedes_restore_of(self, other: Base) -> bool:

@@ -61,12 +61,12 @@ def choose_history(inputs: Sequence[Input], preferred: str, command_for: Callabl
         for given in inputs:  # also after an error, which a changing file explains better
             files.callback(given.require_unchanged)
         histories = Histories([inspect_input(given, files) for given in inputs])
-        if preferred:
-            return Choice.of(histories.select(preferred))
-        if command_for and len(histories.choices) > 1:
+        history = histories.select(preferred)
+        if history is None and command_for:
             raise _ask(histories, command_for)
-        if histories.own:
-            return Choice.of(histories.own)
+        history = history or histories.own
+        if history:
+            return Choice.of(history)
         return Choice(inputs, notes=(SEVERAL_HISTORIES,))
 
 

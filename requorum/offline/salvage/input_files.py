@@ -16,6 +16,7 @@ from dataclasses import dataclass, field, replace
 from mmap import ACCESS_READ
 from pathlib import Path
 
+from requorum.common.fetched import RUNS
 from requorum.common.parsing.backup_names import ENCRYPTED, MANIFEST, SNAPSHOT
 from requorum.common.parsing.utf8 import printable
 from requorum.common.problems import Problem
@@ -26,6 +27,7 @@ from requorum.etcd.storage.errors import DataError
 from requorum.etcd.storage.wal.decode import Content, Padded
 from requorum.etcd.storage.wal.log import NAME as WAL_NAME
 from requorum.etcd.storage.wal.remains import REPAIRED
+from requorum.offline.backups.database_file import hash_image
 from requorum.offline.backups.file_types import BLOCK, CHECKSUM_BYTES, DATABASE, format_of
 from requorum.offline.backups.format import (
     MAX_MANIFEST_BYTES,
@@ -35,7 +37,7 @@ from requorum.offline.backups.format import (
     parse_manifest,
 )
 from requorum.offline.backups.plain_copy import AGE_MAGIC, copy_plain, reading
-from requorum.offline.backups.snapshot_file import FileImage, SnapshotError, hash_image
+from requorum.offline.backups.snapshot_file import FileImage, SnapshotError
 from requorum.offline.backups.unpack import MAX_ENTRIES, Unpacker, Usage, not_unpacked, require_within_limit
 
 EXPECTED = "Give a data directory, a database, a snapshot, a backup, or an archive of these."
@@ -44,8 +46,13 @@ _SNAP_NAME = re.compile(r"[0-9a-f]{16}(-[0-9a-f]{16}\.snap|\.snap\.db)")
 MEMBER_PARTS = ("member", "snap", "wal")
 
 _PACKED_SUFFIX = re.compile(r"(?<=[^.])(\.(gz|xz|bz2|zst|age))+$")
-_NOT_DATA = re.compile(r"lost\+found|wal\.tmp|db\.tmp.*|\._.*|(.+-)?(config|v2|v2-before-force)\.tar\.gz(\.zst\.age)?")
-"""What a search passes over. The v2 archive of a backup has a rewritten WAL, which must not be taken for a member's."""
+_NOT_DATA = re.compile(
+    rf"lost\+found|wal\.tmp|db\.tmp.*|\._.*|{RUNS}|(.+-)?(config|v2|v2-before-force)\.tar\.gz(\.zst\.age)?"
+)
+"""What a search passes over. The v2 archive of a backup has a rewritten WAL, which must not be taken for a member's.
+
+The runs' copies lie among the backups, but may have discarded histories. They are read only if they are named.
+"""
 _MAX_NESTING = 4
 _SAMPLED_PAGES = 1024
 

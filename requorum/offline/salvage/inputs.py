@@ -13,7 +13,8 @@ from itertools import count
 from pathlib import Path
 from typing import Literal
 
-from requorum.common.parsing.backup_names import MANIFEST
+from requorum.common.fetched import locate
+from requorum.common.parsing.backup_names import ENCRYPTED, MANIFEST
 from requorum.common.parsing.utf8 import printable
 from requorum.common.problems import Problem
 from requorum.offline.backups.database_file import FileImage, has_checksum
@@ -70,7 +71,7 @@ def open_inputs(paths: Sequence[Path], identities: Sequence[Path] = ()) -> Itera
     with closing(ExitStack()) as cleanup:  # `temp_directory` must not take the caller's OSError for a full disk
         directory, numbers = cache(lambda: _make_directory(cleanup)), count()
         try:
-            inputs = _collect(paths, Search(identities, lambda: directory() / str(next(numbers))))
+            inputs = _collect(list(map(locate, paths)), Search(identities, lambda: directory() / str(next(numbers))))
         except OSError as error:
             raise _no_space(error.strerror) from None
         yield inputs
@@ -176,8 +177,9 @@ def _group(files: list[File]) -> list[_Group]:
         if file.is_of_member or file.name == "db":
             if folder.name in ("snap", "wal"):
                 place = folder.parent
-            elif folder.name.endswith("-wal.tar.gz"):  # a run saves a separate WAL next to the data directory
-                data = folder.with_name(re.sub(r"wal(?=\.tar\.gz$)", "data", folder.name)) / "member"
+            elif folder.name.removesuffix(ENCRYPTED).endswith("-wal.tar.gz"):
+                # A run saves a separate WAL next to the data directory.
+                data = folder.with_name(re.sub(r"wal(?=\.tar\.gz(\.zst\.age)?$)", "data", folder.name)) / "member"
                 place = data if data in groups else folder
         elif not file.is_backup:
             place = file.place

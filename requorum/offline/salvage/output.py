@@ -5,16 +5,14 @@ Invariant: the file is private, gets its name only when it is complete, and repl
 
 from __future__ import annotations
 
-import errno
 import hashlib
 import os
-import tempfile
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
-from typing import BinaryIO
 
 from requorum.common import progress
+from requorum.common.files import atomic_file
 from requorum.etcd.snapshot import Snapshot
 from requorum.offline.backups.file_types import BLOCK
 from requorum.offline.salvage.inputs import Input
@@ -49,7 +47,7 @@ def write_output(snapshot: Snapshot, path: Path, inputs: Sequence[Input]) -> str
     digest, body = hashlib.sha256(), snapshot.size - snapshot.size % BLOCK
     try:
         with (
-            _published(path) as file,
+            atomic_file(path, replace=False) as file,
             open(snapshot.local_path, "rb") as source,
             progress.task("Write the snapshot", total=body) as task,
         ):
@@ -72,7 +70,7 @@ def listing_beside(snapshot: Path, lines: Iterable[bytes]) -> Iterator[Path]:
     path = snapshot.with_name(f"{snapshot.name}.uncertain.txt")
     check_output(path)
     try:
-        with _published(path) as file:
+        with atomic_file(path, replace=False) as file:
             file.writelines(lines)
     except OSError as error:
         raise OutputError(f"{path} cannot be written: {error.strerror or error}.") from None
@@ -81,22 +79,3 @@ def listing_beside(snapshot: Path, lines: Iterable[bytes]) -> Iterator[Path]:
     except BaseException:
         path.unlink(missing_ok=True)
         raise
-
-
-@contextmanager
-def _published(path: Path) -> Iterator[BinaryIO]:
-    descriptor, partial = tempfile.mkstemp(prefix=".requorum-", suffix=".part", dir=path.parent)
-    try:
-        with open(descriptor, "wb") as file:
-            yield file
-            file.flush()
-            os.fsync(descriptor)
-        try:
-            os.link(partial, path)
-        except OSError as error:
-            if error.errno not in (errno.EPERM, errno.ENOTSUP, errno.ENOSYS):
-                raise
-            path.touch(mode=0o600, exist_ok=False)  # this file system has no hard links, so reserve the name
-            os.replace(partial, path)
-    finally:
-        Path(partial).unlink(missing_ok=True)

@@ -6,15 +6,17 @@ import shutil
 from collections.abc import Collection, Iterator, Sequence
 from contextlib import closing, contextmanager
 from dataclasses import dataclass, replace
+from datetime import datetime, timezone
 from pathlib import Path
 
 from requorum.common.consent import Consent, LossKind
 from requorum.common.decisions import Decisions
+from requorum.common.no_auth import AUTH_OFF, check_auth_kept
 from requorum.common.problems import Problem
 from requorum.common.text import plural, size
 from requorum.common.wording import command, lines
 from requorum.etcd.alarms import has_room, suggest_quota, warn_of_quota
-from requorum.etcd.bump import MARGIN
+from requorum.etcd.bump import choose_amount
 from requorum.etcd.config.values import DEFAULT_QUOTA
 from requorum.etcd.snapshot import RESCUE, Snapshot
 from requorum.etcd.storage.backend import read_db
@@ -23,6 +25,7 @@ from requorum.etcd.storage.wal.sandbox_log import may_change_data
 from requorum.etcd.versions import release_of
 from requorum.offline.backups.snapshot_file import SnapshotError, read_local
 from requorum.offline.salvage.advice import Advice
+from requorum.offline.salvage.authentication import has_auth, has_later_auth
 from requorum.offline.salvage.compaction import write_compacted
 from requorum.offline.salvage.inputs import Input
 from requorum.offline.salvage.inspection.member import find_start_damage
@@ -88,6 +91,9 @@ def rebuild(
             raise _undecided(chosen, consent, f"{advice.command(RESCUE if rescue else target)} {needed}")
         if prepared is None:
             chosen = sources.write_base(chosen)
+        if has_later_auth(chosen, sources.provider) and not has_auth(chosen, sources.provider.version):
+            _require_auth_consent(decided, advice.command(RESCUE if rescue else target))
+            chosen = replace(chosen, losses=(*chosen.losses, AUTH_OFF))
         if bump_above is not None:
             bump_above = max(bump_above, sources.highest_revision)
         try:
@@ -100,6 +106,13 @@ def rebuild(
                 raise SnapshotError(replace(error.problem, remedy=remedy)) from None
             chosen = sources.choose_other(chosen, target, error)
             prepared = None
+
+
+def _require_auth_consent(decided: Decisions, start: str) -> None:
+    """Raise SnapshotError unless the operator accepts an open cluster. `start` is the command without its flags."""
+    for problem in check_auth_kept(Consent(decided), is_enabled=False, was_enabled=True, has_credentials=False):
+        remedy = lines("To accept that, run:", command(f"{start} {decided | problem.decisions}"))
+        raise SnapshotError(replace(problem, remedy=remedy))
 
 
 def _carry_out(
@@ -128,7 +141,7 @@ def _carry_out(
     alarms.update(chosen.rescue.alarms if chosen.rescue else ())
     bump = 0
     if bump_above is not None:
-        bump = MARGIN + max(0, bump_above - result.revision)
+        bump = choose_amount(result.revision, bump_above, datetime.now(timezone.utc))
         result = replace(write_compacted(result, into / "bumped.db", bump), etcd_version=wrote)
     quota, tried_with = find_quota(result, alarms), ""
     notes += describe_alarms(alarms, quota)

@@ -374,7 +374,7 @@ class Sources:
 
     def _require_member_data(self) -> None:
         if not any(base.revision > 1 for base in self._bases.own) and not self._wals.read(math.inf).members:
-            raise _nothing_to_replay(self._advice, [base.fault for base in self._bases.own])
+            raise nothing_to_replay(self._advice, [base.fault for base in self._bases.own])
 
     def _pairs(self, log: ClusterLog, bases: Sequence[Base]) -> Iterator[tuple[Base, Stretch]]:
         """Yield the bases with the stretches that may continue them, best first. A member's database may stand alone."""
@@ -513,7 +513,7 @@ class Sources:
         mismatches = dict(self._linker.mismatches)
         damage = findings.describe_damage(log, self._known(), mismatches)
         if target is None and not (self._given or log.current or reach):
-            return _nothing_to_replay(self._advice, damage)
+            return nothing_to_replay(self._advice, damage)
         everything = self._wals.read(with_old=True)
         reaches = self._widest(everything, self._candidates() + (self._serving if target else []))
         damage += (base.fault for base in self._serving if base.fault)
@@ -533,7 +533,7 @@ class Sources:
             )
             problem = Problem("wal-gap", "", summary)
         else:
-            return _nothing_to_replay(self._advice, damage)
+            return nothing_to_replay(self._advice, damage)
         if self._given and (not reaches or (target is not None and target < self._given.revision)):
             reaches += self._widest(everything, _usable(self._discovered()))
         summary = lines(*dict.fromkeys([problem.summary, *damage, *self._describe_unread()]))
@@ -576,6 +576,6 @@ def _may_belong(base: Base, log: ClusterLog) -> bool:
     return not log.current or any(shares_members(base, stretch) for stretch in log.current)
 
 
-def _nothing_to_replay(advice: Advice, damage: Sequence[str]) -> SnapshotError:
+def nothing_to_replay(advice: Advice, damage: Sequence[str]) -> SnapshotError:
     summary = lines("No member has a usable WAL or database.", *damage)
     return SnapshotError(Problem("nothing-to-replay", "", summary, advice.without_data))

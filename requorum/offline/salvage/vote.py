@@ -2,20 +2,35 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from contextlib import ExitStack, suppress
+from dataclasses import dataclass
 from itertools import combinations
 
+from requorum.common.consent import Consent
+from requorum.common.decisions import Decisions
 from requorum.common.problems import Problem
 from requorum.common.wording import command, lines
 from requorum.etcd.storage.ancestry import is_produced_by
 from requorum.etcd.storage.descent import Relation, State, relate
 from requorum.etcd.storage.errors import DataError
+from requorum.etcd.survival.comparison import Comparison
+from requorum.etcd.survival.decision import Terms, decide
+from requorum.etcd.survival.records import Record
 from requorum.offline.backups.snapshot_file import FileImage, SnapshotError, unreadable
 from requorum.offline.salvage.agreement import Copy, Disagreement, compare_keys
 from requorum.offline.salvage.bases import Base, Member
 from requorum.offline.salvage.choice import SEVERAL_HISTORIES
 from requorum.offline.salvage.provider import Provider
 from requorum.offline.salvage.reach import may_continue
+
+
+@dataclass
+class _Conflicts(Comparison[Member]):
+    pairs: Sequence[set[Member]]
+
+    def find_conflict(self, history: Sequence[Record[Member]], record: Record[Member]) -> str:
+        return SEVERAL_HISTORIES if any({kept.source, record.source} in self.pairs for kept in history) else ""
 
 
 class Vote:
@@ -36,13 +51,21 @@ class Vote:
         except OSError as error:
             raise unreadable(str(error.filename or "A database"), error) from None
         involved = [member for member in self._provider.members if any(member in pair for pair in conflicts)]
-        kept = {member for member in involved if member.name == self._provider.preferred}
-        kept = kept or {member for member in involved if member.is_recovered}
-        losers = {member for pair in conflicts if pair & kept for member in pair - kept}
-        if not all(pair & losers for pair in conflicts):
+        # A recovery has chosen against the members that contradict its own, unless the operator chooses again.
+        recovered = [member for member in involved if member.is_recovered]
+        if any(member.name == self._provider.preferred for member in involved):
+            recovered = []
+        records = []
+        for member in involved:
+            is_given_up = member not in recovered and any({member, other} in conflicts for other in recovered)
+            records.append(Record(member.name, member, is_given_up=is_given_up))
+        terms = Terms(Consent(Decisions(survivor=self._provider.preferred)), is_name_enough=True)
+        decision = decide(records, _Conflicts(conflicts), terms)
+        if decision.question:
             choices = (command(self._provider.advice.keeping(member.name, target)) for member in involved)
             remedy = lines("To keep the history of one member, run its command:", *choices)
             raise SnapshotError(Problem("histories-differ", "", SEVERAL_HISTORIES, remedy), offers_command=True)
+        losers = {record.source for record in decision.discarded}
         self._provider.wals.strangers |= losers
         for base in self._provider.bases.own:
             if base.owner in losers and not base.is_stranger:

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from abc import ABC, abstractmethod
 from collections.abc import Sequence
-from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 
+from requorum.common.threads import map_concurrently
 from requorum.etcd.storage.ancestry import has_writes
 from requorum.etcd.storage.errors import DataError
 from requorum.etcd.storage.wal.decode import Content
@@ -79,8 +79,7 @@ class Wals(ABC):
     def read(self, since: float = 0, *, with_old: bool = False) -> ClusterLog:
         """Return the log from at least one segment before an index on. Raises SnapshotError and LocalDiskFullError."""
         wals = [wal for wal in self._listed if wal.is_current or with_old]
-        with ThreadPoolExecutor(max_workers=len(self._members) or 1) as pool:
-            list(pool.map(lambda wal: self._fetch(wal, since), wals))
+        map_concurrently(lambda wal: self._fetch(wal, since), wals)
         wals = [wal for wal in wals if not _is_unwritten(wal.remains) and self._is_of_this_cluster(wal)]
         log = ClusterLog()
         for wal in sorted((wal for wal in wals if wal.is_current), key=self._authority, reverse=True):

@@ -42,6 +42,15 @@ class Layout:
         return directories | {f"{member}/snap/db": False, f"{self.wal_dir}/{_SEGMENT}": False}
 
     @property
+    def tests_of_member(self) -> dict[FileTest, bool]:
+        """The tests of files that succeed while the directories have a complete member."""
+        tests = {}
+        for path, is_directory in {self.data_dir: True, **self.member_paths}.items():
+            for operator in ("-e", "-s", "-d" if is_directory else "-f"):
+                tests[operator, path] = True
+        return tests
+
+    @property
     def recovery_paths(self) -> dict[str, bool]:
         """The same for the paths that must outlast the time without a member."""
         data_dir = PurePosixPath(self.data_dir)
@@ -98,9 +107,7 @@ def _removing(effects: Effects, paths: Mapping[str, bool]) -> list[Removal]:
 
 def _first_removal(follow: Follow, layout: Layout, files: Mapping[FileTest, bool]) -> Removal | None:
     """A script may remove a `member` that is incomplete, as long as it leaves the fence and the old data."""
-    complete = dict(files)
-    for path, is_directory in layout.member_paths.items():
-        complete |= {("-e", path): True, ("-s", path): True, ("-d" if is_directory else "-f", path): True}
+    complete = {**files, **layout.tests_of_member}
     removals = _removing(follow(complete), layout.member_paths) + _removing(follow(files), layout.recovery_paths)
     return removals[0] if removals else None
 

@@ -282,6 +282,9 @@ class Shell:
         if name in ("return", "exit", "break", "continue"):
             has_code = arguments[:1] and arguments[0].isdigit()
             raise _Leave(name, arguments[0] == "0" if has_code else None)
+        if name == "exec" and arguments and ETCD_PROGRAM.fullmatch(posixpath.basename(arguments[0])):
+            self._call(words, node)
+            raise _Leave("exit", None)  # etcd has replaced the shell.
         if name == "getopts" and len(arguments) == 2 and not re.search(f"(^| )-|{UNKNOWN}", " ".join(self.arguments)):
             return False
         if name in ("cd", "pushd") and arguments:

@@ -12,13 +12,14 @@ from requorum.audit.journal.legacy import NOT_ASKED
 from requorum.audit.journal.records import CONFIRMATION, Confirmed, Record
 from requorum.common import invocation
 from requorum.common.wording import Routine
+from requorum.etcd.versions import capabilities
 from requorum.plugin.cluster import cluster_of
 from requorum.plugin.output.layout import labelled, wrap
 from requorum.plugin.output.pytest_output import uncaptured
 from requorum.plugin.output.screen import Write, is_brief
 from requorum.plugin.run_hooks import hooks_of
 from requorum.plugin.screens.plan import show_plan
-from requorum.plugin.signals import STOP_SIGNALS
+from requorum.plugin.signals import STOP_SIGNALS, ignore_hang_up
 from requorum.plugin.steps.definition import Step
 from requorum.plugin.steps.failure import Failure
 from requorum.remote.errors import AdvisedError
@@ -39,6 +40,22 @@ class EarlyResults(dict[str, tuple[list[Record], Failure | None]]):
 
 class NotConfirmedError(AdvisedError):
     """The operator did not confirm, or could not be asked."""
+
+
+def check_version(run: BaseRun, *, will_change: bool) -> str:
+    """Return a note on any etcd version that is not rehearsed. Raises NotConfirmedError if that forbids a change."""
+    hosts = {version: names for version, names in cluster_of(run).versions().items() if capabilities(version).untested}
+    if not hosts:
+        return ""
+    versions = "; ".join(f"{version} on {', '.join(names)}" for version, names in hosts.items())
+    note = f"Requorum has not been rehearsed with this version of etcd: {versions}."
+    if will_change and not run.request.allow_untested_version:
+        raise NotConfirmedError(
+            note,
+            "To continue at your own risk, add --allow-untested-version. Every check and backup still applies.\n"
+            "To rehearse your own binaries first, run `tox -e own-etcd -- DIRECTORY` as root in a checkout of Requorum.",
+        )
+    return note
 
 
 def confirmation_text(run: BaseRun) -> str:
@@ -113,6 +130,8 @@ def ask(run: BaseRun, config: pytest.Config, write: Write, text: str, file: str 
     cluster = run.inventory.cluster
 
     def record(how: str, *, given: bool) -> None:
+        if given:
+            ignore_hang_up()  # A run that stopped halfway could leave every member down.
         run.journal.add(Confirmed(how, run.operator, given, text, file))
 
     if not run.inventory.confirm or run.request.confirm == cluster:
@@ -183,5 +202,5 @@ def _prompt(question: str, config: pytest.Config) -> str | None:
     with uncaptured(config):  # needed for isatty too: pytest's replacement for stdin is not a terminal
         try:
             return input(question).strip() if sys.stdin.isatty() else None
-        except EOFError:
+        except (EOFError, OSError):  # A terminal that has closed gives either.
             return ""

@@ -8,11 +8,11 @@ from typing import TYPE_CHECKING
 
 from requorum.common import invocation
 from requorum.common.request import UndeleteRequest, quote_key
-from requorum.common.text import plural, visible
+from requorum.common.text import abridge, and_more, plural, visible
 from requorum.etcd.api.client import PROBE
 from requorum.etcd.storage.deletions import DeletionGroup, common_prefix, find_suspects, group_deletions
 from requorum.etcd.storage.kubernetes_objects import container_of
-from requorum.etcd.storage.undelete_choice import choose, find_strangers
+from requorum.etcd.storage.undelete_choice import Choice, choose, find_strangers
 from requorum.offline.salvage.advice import RECOVERY, Advice, UndeleteAdvice
 from requorum.plugin.output.layout import LABEL_WIDTH, labelled
 
@@ -126,8 +126,9 @@ def _keys_of(groups: Sequence[DeletionGroup]) -> list[bytes]:
     return [key for group in groups for event in (*group.roots, *group.dependents) for key in event.keys]
 
 
-def _listed(keys: Sequence[bytes], shown: int = 3) -> list[str]:
-    return [f"  {quote_key(key)}" for key in keys[:shown]] + [f"  and {len(keys) - shown:,} more"] * (len(keys) > shown)
+def _listed(keys: Sequence[bytes]) -> list[str]:
+    names = [quote_key(key) for key in keys[:3]]
+    return [f"  {line}" for line in abridge(names, total=len(keys), grouped=True)]
 
 
 def _undo_command(group: DeletionGroup, reach: Reach, restore: str | None, repeated: int | None, advice: Advice) -> str:
@@ -162,17 +163,24 @@ def _undelete_command(
     """Return the command that brings the keys of these groups back into the running cluster, if there is one."""
     if advice is not RECOVERY or restore is None or not reach.is_current or group.by_lease:
         return ""
-    choice = choose(group, others)
-    prefixes = tuple(map(_printable_start, choice.prefixes))
-    namespaces = tuple(map(_printable_start, sorted(choice.namespaces)))
-    request = UndeleteRequest(prefixes, namespaces)
-    if not request.arguments or "" in prefixes or choice.revision not in reach.timeline:
+    choice = choose(group, reach.timeline, others)
+    # What cannot be typed is cut off. The shorter prefix may then match the keys of another deletion.
+    untypable = [name for name in (*choice.prefixes, *choice.keys) if _printable_start(name) != name]
+    shortened = Choice(choice.revision, tuple(map(_printable_start, untypable)))
+    if untypable and (b"" in shortened.prefixes or find_strangers(shortened, (group, *others), reach.timeline)):
+        return ""
+    request = UndeleteRequest(
+        prefixes=tuple(dict.fromkeys(_printable_start(name).decode() for name in (*choice.prefixes, *untypable))),
+        keys=tuple(key.decode() for key in choice.keys if key not in untypable),
+        namespaces=tuple(_printable_start(name).decode() for name in sorted(choice.namespaces)),
+    )
+    if not request.arguments or choice.revision not in reach.timeline:
         return ""
     return UndeleteAdvice(request).command(choice.revision, restore or invocation.current().restore)
 
 
-def _printable_start(key: bytes) -> str:
-    return "".join(takewhile(str.isprintable, key.decode(errors="surrogateescape")))
+def _printable_start(key: bytes) -> bytes:
+    return "".join(takewhile(str.isprintable, key.decode(errors="surrogateescape"))).encode()
 
 
 def _range(reach: Reach) -> str:
@@ -195,7 +203,8 @@ def _subject(group: DeletionGroup) -> str:
         return f"The {container[0]} {quote_key(container[1])}, with {count},"
     if group.dependents or group.recreated:
         first, *more = (key for event in group.roots for key in event.keys)
-        owners = f"{quote_key(first)} and {len(more):,} more, with their" if more else f"{quote_key(first)}, with its"
+        owners = quote_key(first)
+        owners += f" {and_more(len(more), grouped=True)}, with their" if more else ", with its"
         return f"The object {owners} dependents ({count}),"
     if group.count == 1:
         return f"The key {quote_key(group.common_prefix)}"
@@ -206,8 +215,8 @@ def _undelete_notes(group: DeletionGroup, reach: Reach) -> list[str]:
     notes = []
     if group.recreated:
         notes.append("Pods are left to their controllers, which create them again.")
-    if group.dependents and (keys := find_strangers(choose(group), group, reach.timeline)):
-        notes += ["The command also matches keys that were deleted separately:", *_listed(keys)]
+    if group.dependents and (keys := find_strangers(choose(group, reach.timeline), [group], reach.timeline)):
+        notes += ["The namespace includes keys that were deleted again later:", *_listed(keys)]
     return notes
 
 

@@ -4,15 +4,15 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 
+from requorum.audit.journal.file import SITE_PREFIX
 from requorum.audit.journal.records import Ended, PlannedStep
-from requorum.audit.report.terms import RECOVERY, Terms
+from requorum.audit.report.terms import RECOVERY, Terms, display_name
 from requorum.common.problems import Problem
 from requorum.plugin.cluster import cluster_of
 from requorum.plugin.outcome import DONE, NONE_CHOSEN, Tally
 from requorum.plugin.output.alike import merge_advice, merge_problems
 from requorum.plugin.output.layout import LABEL_WIDTH, labelled, sentence, unique
 from requorum.plugin.output.readiness import Readiness
-from requorum.plugin.output.terminal import display_name
 from requorum.run.base_run import BaseRun
 from requorum.run.diagnosis import Diagnosis
 from requorum.run.verdict import Verdict
@@ -60,12 +60,16 @@ def unshown_refusal(run: BaseRun, is_shown: Callable[[str], bool]) -> list[str]:
     return [labelled(label, *messages) for label, messages in (("reason", problems), ("next", advice)) if messages]
 
 
+def _label(step: PlannedStep) -> str:
+    """Return a step's number. A site step can share that with any other, so it gets its title too."""
+    return f"{step.number} ({step.title})" if step.step.startswith(SITE_PREFIX) else str(step.number)
+
+
 def failed_steps(steps: Sequence[PlannedStep]) -> list[str]:
-    """Return which steps failed on which hosts. Site steps can share a number, so those get their title too."""
+    """Return which steps failed on which hosts."""
     hosts: dict[str, list[str]] = {}
     for step in steps:
-        label = f"{step.number}" if isinstance(step.number, int) else f"{step.number} ({step.title})"
-        hosts.setdefault(label, []).append(display_name(step.host))
+        hosts.setdefault(_label(step), []).append(display_name(step.host))
     lines = [f"Step {label} on {', '.join(unique(names))}." for label, names in hosts.items()]
     return [labelled("failed", *lines, 'See "found" and "next" above.')] if lines else []
 
@@ -75,7 +79,8 @@ def skipped_steps(steps: Sequence[tuple[PlannedStep, str]]) -> list[str]:
     lines = []
     for reason in unique(reason for _, reason in steps):
         same = [step for step, why in steps if why == reason]
-        numbers, hosts = unique(str(step.number) for step in same), sorted({display_name(step.host) for step in same})
+        numbers = unique(map(_label, same))
+        hosts = sorted({display_name(step.host) for step in same})
         where = f" on {', '.join(hosts)}" if len(same) == len(numbers) * len(hosts) else ""
         lines.append(f"Step{'s' if len(numbers) > 1 else ''} {', '.join(numbers)}{where}: {sentence(reason)}")
     return [labelled("skipped", *lines)] if lines else []

@@ -9,6 +9,8 @@ import re
 from collections.abc import Iterable, Sequence
 from typing import TypeVar
 
+from requorum.common.text import align
+
 WIDTH = 80
 LABEL_WIDTH = 10
 """The column in which the text of a labelled line starts."""
@@ -44,7 +46,7 @@ def is_command(line: str) -> bool:
     return bool(_PROGRAM.match(line) or _SHELL_SYNTAX.search(re.sub(r"`[^`]*`", "", line)))
 
 
-def wrap(text: str, first: str = "", rest: str | None = None) -> str:
+def wrap(text: str, first: str = "", rest: str | None = None, *, columns: int = 0) -> str:
     """Wrap the prose in `text`. The first line starts with `first`, the others with `rest` (default: as many spaces)."""
     indent = " " * len(first) if rest is None else rest
     lines: list[str] = []
@@ -55,7 +57,7 @@ def wrap(text: str, first: str = "", rest: str | None = None) -> str:
             continue
         words: list[str] = []
         for word in _WORD.findall(source):
-            if words and len(prefix) + len(" ".join([*words, word])) > _width:
+            if words and len(prefix) + len(" ".join([*words, word])) > (columns or _width):
                 lines.append(prefix + " ".join(words))
                 prefix = indent
                 words = []
@@ -99,8 +101,7 @@ def labelled(label: str, *messages: str) -> str:
 
 
 def table(rows: Sequence[Sequence[str]]) -> str:
-    widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
-    return "\n".join("  ".join(map(str.ljust, row, widths)).rstrip() for row in rows)
+    return "\n".join(align(rows))
 
 
 def flatten(text: str) -> str:

@@ -8,11 +8,13 @@ from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 
 from requorum.common.problems import Problem
+from requorum.etcd.config.agreement import describe_differences
 from requorum.plugin.cluster import cluster_of
 from requorum.plugin.output.layout import LABEL_WIDTH, flatten, labelled
 from requorum.plugin.output.screen import Write
 from requorum.plugin.run_hooks import hooks_of
 from requorum.run.base_run import BaseRun
+from requorum.run.causes import WITHOUT_CAUSE
 from requorum.run.verdict import Verdict
 
 FIRST_REPORT_SECONDS, REPORT_SECONDS = 2.0, 5.0
@@ -75,7 +77,21 @@ def explain_verdict(run: BaseRun, usual: str = "") -> str:
 def list_evidence(run: BaseRun, shown_later: Sequence[Problem]) -> list[str]:
     """Return the evidence for the verdict, without the problems that get a failure block with their remedies."""
     postponed = [flatten(problem.headline) for problem in shown_later]
-    return [line for line in run.current_diagnosis.proof if not any(flatten(line) in text for text in postponed)]
+    proof = [line for line in run.current_diagnosis.proof if not any(flatten(line) in text for text in postponed)]
+    return [*proof, *_compare_failed_members(run)]
+
+
+def _compare_failed_members(run: BaseRun) -> list[str]:
+    """Return how the members that are down for no known cause differ from the serving ones."""
+    explained = {problem.host for problem in run.current_diagnosis.problems if problem.code not in WITHOUT_CAUSE}
+    members = run.member_settings()
+    evidence = []
+    for member in members:
+        if member.is_serving or member.name in explained:
+            continue
+        if differences := describe_differences(member, members):
+            evidence.append(f"{member.name}: {differences} It is unknown whether that matters.")
+    return evidence
 
 
 def describe_survey(run: BaseRun, shown_later: Sequence[Problem] = ()) -> list[tuple[str, str]]:

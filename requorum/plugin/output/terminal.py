@@ -26,6 +26,7 @@ from requorum.audit.journal.records import (
     StepEnded,
     WaitBegan,
 )
+from requorum.audit.report.terms import display_name
 from requorum.common.text import plural, title_of
 from requorum.common.times import between
 from requorum.plugin.output.layout import (
@@ -188,7 +189,7 @@ class Follower:
             return
         planned = self._steps.get(record.step)
         title = planned.title if planned else record.step
-        took = duration(self._began[record.step], entry.at) if record.step in self._began else ""
+        took = _time_taken(self._began[record.step], entry.at) if record.step in self._began else ""
         prefix = self._prefix(self._status(record), entry.at, record.step)
         if record.outcome == "skipped":
             self._write(wrap(f"{title} ({record.reason.rstrip('.')})", prefix, _INDENT), record.outcome)
@@ -198,10 +199,6 @@ class Follower:
             # The underscore keeps the number and its unit on one line.
             line = wrap(title + took.replace(" s)", "_s)"), prefix, _INDENT).replace("_s)", " s)")
         self._write(line, record.outcome)
-
-
-def display_name(host: str) -> str:
-    return "control node" if host == CONTROL_NODE else host
 
 
 def without_file_contents(shown: str) -> list[str]:
@@ -221,7 +218,7 @@ def without_file_contents(shown: str) -> list[str]:
     return lines
 
 
-def duration(began: str, ended: str) -> str:
+def _time_taken(began: str, ended: str) -> str:
     """Return a step's duration in parentheses, or nothing if the clock was set back during the step."""
     seconds = between(began, ended)
     return "" if seconds is None else f" ({seconds:.1f} s)"
@@ -344,7 +341,7 @@ class BriefFollower(Follower):
 
     def _print_step(self, step: _Step) -> None:
         self._print_notes(step)
-        took = duration(step.began, step.last) if self._is_live and step.results else ""
+        took = _time_taken(step.began, step.last) if self._is_live and step.results else ""
         results = [((self._status(end), end.outcome), end.host) for end in step.results if self._is_listed(step, end)]
         for (status, tone), hosts in grouped(results).items():
             text = ", on ".join(filter(None, (step.hosts[0].title, self._shorten(_names(step, hosts)))))

@@ -8,6 +8,7 @@ from __future__ import annotations
 import hashlib
 import os
 import shlex
+from collections.abc import Iterable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from typing import Literal, NoReturn
@@ -17,10 +18,11 @@ import pytest
 from requorum import __version__
 from requorum.audit import plan_file
 from requorum.audit.journal.file import Journal, JournalError
-from requorum.audit.journal.records import PlanRecorded
+from requorum.audit.journal.records import ChangeEnded, Planned, PlannedStep, PlanRecorded, Record
 from requorum.audit.plan_comparison import compare
-from requorum.audit.plan_file import Plan, PlanFileError
+from requorum.audit.plan_file import RECOVERY, REPORTS, Plan, PlanFileError, PlannedChange, stable_text
 from requorum.common import invocation
+from requorum.common.fetched import FETCHED
 from requorum.common.text import plural
 from requorum.inventory import Inventory
 from requorum.plugin import options
@@ -29,7 +31,6 @@ from requorum.plugin.output.confirm import NotConfirmedError, plan_summary
 from requorum.plugin.output.layout import labelled
 from requorum.plugin.output.screen import Write
 from requorum.plugin.plans import differences as plan_differences
-from requorum.plugin.plans.basis import hash_site_files, placeholders_of, simulated_changes
 from requorum.plugin.plans.simulation import SimulationError, simulate
 from requorum.plugin.run_hooks import hooks_of
 from requorum.plugin.site.collection import SiteCollection
@@ -88,6 +89,7 @@ class Approval:
             run.approved_survivor = self._approved.plan.basis.survivor
             run.approved_steps = frozenset(change.step for change in self._approved.plan.changes)
             run.approved_changes = frozenset(line for planned in self._approved.plan.changes for line in planned.change)
+            run.is_bump_approved = any(planned.is_bump for planned in self._approved.plan.changes)
 
     def require(self, sites: SiteCollection | None) -> None:
         """Compare the latest survey with the plan, unless that was done. Raises NotConfirmedError if it is not covered."""
@@ -142,7 +144,7 @@ class Approval:
         plan = approved.plan
         now = cluster_of(run).plan_basis(hash_site_files(sites))
         if is_resumed:
-            return plan_differences.on_resume(plan.basis, now)
+            return plan_differences.on_resume(plan.basis, now, run.current_diagnosis.possible_loss)
         differences = plan_differences.at_start(plan.basis, now)
         if (plan.basis.roles, plan.basis.verdict) != (now.roles, now.verdict):
             return differences  # most changes differ as a result, and would bury the cause
@@ -230,3 +232,37 @@ class PlanWriter:
         if self._in_force:
             return f"recovery {self._run.recovery} runs under the plan {self._in_force[:12]}. Resume it with that file."
         return ""
+
+
+def hash_site_files(sites: SiteCollection | None) -> dict[str, str]:
+    """Return the hash of each Python file in the sites' runbook/, and of their conftest.py."""
+    return {
+        f"{site.label}/{file.relative_to(site.root)}": hashlib.sha256(file.read_bytes()).hexdigest()
+        for site in (sites.sites if sites else ())
+        for file in sorted([*site.root.glob("conftest.py"), *site.root.glob("runbook/**/*.py")])
+        if file.is_file() and not any(part.startswith(".") for part in file.relative_to(site.root).parts)
+    }
+
+
+def placeholders_of(run: BaseRun) -> tuple[tuple[str, str], ...]:
+    """Return the names and paths that depend on the run or its control node, each with what a plan has in its place."""
+    inventory = run.inventory
+    paths = {f"{run.folder}/": "", f"{run.backup_folder}/": f"{FETCHED}/", str(run.folder.parent): REPORTS}
+    paths |= {f"{root}/": f"<site steps>/{root.name}/" for root in inventory.steps}
+    if inventory.ansible_inventory:
+        file = inventory.ansible_inventory
+        paths |= dict.fromkeys((str(file), str(file.resolve())), "<Ansible inventory>")
+    own = cluster_of(run).procedures.leading.placeholders()
+    return (*sorted(paths.items(), key=lambda pair: -len(pair[0])), *own, (run.recovery, RECOVERY))
+
+
+def simulated_changes(records: Iterable[Record], placeholders: Sequence[tuple[str, str]]) -> list[PlannedChange]:
+    steps: dict[str, PlannedStep] = {}
+    changes = []
+    for record in records:
+        if isinstance(record, Planned):
+            steps = {step.step: step for step in record.steps}
+        elif isinstance(record, ChangeEnded):
+            step, lines = steps[record.step], stable_text(record.shown, placeholders).split("\n")
+            changes.append(PlannedChange(str(step.number), step.title, record.step, record.host, lines))
+    return changes

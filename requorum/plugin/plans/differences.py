@@ -8,9 +8,9 @@ from collections.abc import Iterator, Sequence
 
 from requorum.audit.plan_comparison import COMMIT_WAL
 from requorum.audit.plan_file import Basis, PlannedChange
+from requorum.audit.report.terms import display_name
 from requorum.common.decisions import Decisions
-from requorum.plugin.output.terminal import display_name
-from requorum.run.loss import JOIN_ROLLBACK_LOSS
+from requorum.run.loss import JOIN_ROLLBACK_LOSS, Loss
 from requorum.run.roles import FENCED, REJOINS, REPAIR_ROLE, RESTORED, STALE
 from requorum.run.verdict import Verdict
 
@@ -42,20 +42,24 @@ def at_start(planned: Basis, now: Basis) -> list[str]:
     return [*lines, *_site_files(planned, now)]
 
 
-def on_resume(planned: Basis, now: Basis) -> list[str]:
-    """Return what a resumed recovery would do beyond its plan. It may do less, and may repeat its own unfinished work."""
+def on_resume(planned: Basis, now: Basis, loss: Loss) -> list[str]:
+    """Return what a resumed recovery would do beyond its plan. It may do less, and may repeat its own unfinished work.
+
+    Args:
+        loss: What the resumed recovery may lose.
+    """
     if planned.snapshot or now.snapshot:
         return _on_resumed_restore(planned, now)
     lines = [*_changed("The cluster ID", planned.cluster_id, now.cluster_id)] if now.cluster_id else []
     forces, was_to_force = (basis.verdict == Verdict.LOST.value for basis in (now, planned))
-    is_join_rollback = set(str(JOIN_ROLLBACK_LOSS).splitlines()) <= set(now.data_loss)
+    is_join_rollback = loss.known == JOIN_ROLLBACK_LOSS.known
     if forces and not was_to_force and not is_join_rollback:
         lines.append("The quorum is lost now. The plan does not force a new cluster.")
     if forces or now.removals or any(REJOINS in roles for roles in now.roles.values()):
         lines += _changed("The survivor", planned.survivor, now.survivor)
     if forces and not is_join_rollback:
         approved = {_without_numbers(line) for line in planned.data_loss}
-        losses = [line for line in now.data_loss if " are lost" in line and _without_numbers(line) not in approved]
+        losses = [line for line in loss.stable_losses if _without_numbers(line) not in approved]
         lines += _diff("The data loss", [], losses)
     for host, roles in now.roles.items():
         before = set(planned.roles.get(host, ()))

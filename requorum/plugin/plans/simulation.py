@@ -18,6 +18,7 @@ import pytest
 
 from requorum.audit.journal.file import Journal
 from requorum.audit.journal.records import Noted, Planned, Record, StepEnded
+from requorum.audit.report.terms import display_name
 from requorum.plugin import passwords
 from requorum.plugin.output.pytest_output import uncaptured
 
@@ -65,8 +66,6 @@ def simulate(config: pytest.Config, run: BaseRun) -> list[Record]:
 
 
 def _failures(records: list[Record]) -> list[str]:
-    from requorum.plugin.output.terminal import display_name  # late, because the hooks import this module
-
     steps = {step.step: step for record in records if isinstance(record, Planned) for step in record.steps}
     failed = (record for record in records if isinstance(record, StepEnded) and record.outcome == "failed")
     return [

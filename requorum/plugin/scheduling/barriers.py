@@ -19,7 +19,7 @@ import pytest
 from requorum.plugin.options import private_directory
 from requorum.plugin.scheduling import ordering
 from requorum.plugin.scheduling.ordering import Placed, PlaceOf
-from requorum.plugin.scheduling.scheduler import CONTROLLER, DIRECTORY, Gate, Lanes, Permits
+from requorum.plugin.scheduling.scheduler import CONTROLLER, DIRECTORY, Lanes, Permits
 from requorum.plugin.signals import STOP_SIGNALS
 
 if TYPE_CHECKING:
@@ -55,31 +55,14 @@ NAME = "requorum-barriers"
 """The plugin's name in pytest."""
 
 
-def install(
-    config: pytest.Config,
-    place_of: PlaceOf,
-    *,
-    block_on_failure: bool = True,
-    on_not_run: OnNotRun = lambda nodeid, why: None,
-    on_interrupt: Callable[[], None] = lambda: None,
-) -> None:
-    """Register the ordering plugin for this process, whether controller or worker. Call this in `pytest_configure`.
+class Barriers:
+    """The plugin of the leading process: the only process, or xdist's controller. A worker has a `scheduler.Gate` instead.
 
     Args:
         place_of: returns an item's position. It must give the same result in every process.
         block_on_failure: if false, the order still applies, but a failed step does not block later ones.
-        on_not_run: called only in the leading process.
-        on_interrupt: called on Ctrl-C, only in the leading process.
+        on_interrupt: called on Ctrl-C.
     """
-    if hasattr(config, "workerinput"):
-        config.pluginmanager.register(Gate(config, place_of), NAME)
-    else:
-        barriers = Barriers(config, place_of, block_on_failure, on_not_run, on_interrupt)
-        config.pluginmanager.register(barriers, NAME)
-
-
-class Barriers:
-    """The plugin of the leading process: the only process, or xdist's controller."""
 
     def __init__(
         self,

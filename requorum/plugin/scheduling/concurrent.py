@@ -17,14 +17,12 @@ from functools import partial
 import pytest
 
 from requorum.common.threads import start_daemon
-from requorum.plugin.cluster import cluster_of
-from requorum.plugin.deployments import OF_A_HOST, OF_THE_RUN
+from requorum.plugin.deployments import OF_THE_RUN
 from requorum.plugin.scheduling.ordering import PlaceOf
 from requorum.plugin.site.nodes import site_of
 from requorum.remote.step_local import own_step
 from requorum.run.base_run import BaseRun
 
-_OF_A_HOST = frozenset({"host", *OF_A_HOST})
 _KNOWN_PLUGINS = ("_pytest", "requorum", "xdist", "allure_pytest")
 """The packages whose setup hooks do nothing for an item without marks."""
 
@@ -53,11 +51,7 @@ class ConcurrentHosts:
         if not place.parallel or not self._is_enabled(first.config):
             return []
         same = [item for item in items[items.index(first) :] if self._place_of(item).batch == place.batch]
-        group = [
-            item
-            for item in same
-            if isinstance(item, pytest.Function) and _is_plain(item, first, cluster_of(self._run).host_type)
-        ]
+        group = [item for item in same if isinstance(item, pytest.Function) and _is_plain(item, first)]
         return group if len(group) == len(same) > 1 else []
 
     def _is_enabled(self, config: pytest.Config) -> bool:
@@ -90,18 +84,17 @@ def bind(function: Callable[..., object], kinds: Mapping[str, type], run: BaseRu
     def fixture(name: str) -> object:
         if name == "target":
             return host
-        return kinds[name](run, host) if name in _OF_A_HOST else kinds[name](run)
+        return kinds[name](run, host) if name == "host" else kinds[name](run)
 
     return partial(function, **{name: fixture(name) for name in inspect.signature(function).parameters})
 
 
-def _is_plain(item: pytest.Function, first: pytest.Function, host_type: type) -> bool:
+def _is_plain(item: pytest.Function, first: pytest.Function) -> bool:
     """Return whether an item is the first one's shipped step, without marks and with Requorum's own fixtures only."""
     return (
         item.obj is first.obj
         and site_of(item) is None
         and not any(item.iter_markers())
-        and set(item.fixturenames) <= {"request", "target", *_OF_A_HOST, *OF_THE_RUN}
+        and set(item.fixturenames) <= {"request", "target", "host", *OF_THE_RUN}
         and "request" not in inspect.signature(item.obj).parameters
-        and ("host" not in first.funcargs or isinstance(first.funcargs["host"], host_type))
     )

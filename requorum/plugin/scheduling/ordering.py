@@ -3,10 +3,16 @@
 from __future__ import annotations
 
 import itertools
-from collections.abc import Callable, Sequence
+import runpy
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
+from functools import cache
+from pathlib import Path
 
 import pytest
+
+from requorum.plugin import options
+from requorum.plugin.steps.definition import ATTRIBUTE, Step
 
 Location = tuple[str, int | None, str]
 """Where an item is defined, as pytest shows it: file, line (from 0) and name."""
@@ -24,7 +30,7 @@ class Place:
     later: bool = False
     """It runs after the hosts of the same step that are not `later`."""
     order: int = 0
-    """Its position among the steps with the same number. Only site steps share a number."""
+    """Its position among the steps with the same number. That of a shipped step is 0, so it comes first."""
 
     @property
     def batch(self) -> tuple[float, int, bool]:
@@ -70,3 +76,21 @@ def groups_of(plan: Sequence[Placed]) -> tuple[tuple[int, ...], ...]:
         else:
             groups.extend((index,) for index in members)
     return tuple(groups)
+
+
+@cache
+def read_steps(directory: Path) -> Mapping[str, Step]:
+    """Return the steps in the files of a directory, by name, whether or not pytest has collected them."""
+    steps = {}
+    for path in sorted(directory.glob("test_*.py")):
+        for value in runpy.run_path(str(path)).values():
+            step = getattr(value, ATTRIBUTE, None)
+            if isinstance(step, Step):
+                steps[step.name] = step
+    return steps
+
+
+def is_after(step: Step, name: str) -> bool:
+    """Return whether the runbook for hosts has a step of this name that runs before the given one."""
+    named = read_steps(options.RUNBOOK).get(name)
+    return named is not None and named.position < step.position

@@ -2,15 +2,14 @@
 
 from __future__ import annotations
 
-import dataclasses
+import pickle
 from collections.abc import Callable, Generator, Iterable, Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
-from typing import Any
 
 import pytest
 
-from requorum.audit.journal.file import JournalError
+from requorum.audit.journal.file import SITE_PREFIX, JournalError
 from requorum.audit.journal.records import (
     ChangeIntended,
     Mode,
@@ -24,8 +23,6 @@ from requorum.audit.journal.records import (
     StepEnded,
     StepOutcome,
 )
-from requorum.common.decisions import Decisions
-from requorum.common.problems import Evidence, Problem
 from requorum.common.text import visible
 from requorum.plugin import options
 from requorum.plugin.cluster import ManagedCluster, cluster_of
@@ -39,8 +36,8 @@ from requorum.plugin.scheduling.barriers import interrupted_by
 from requorum.plugin.scheduling.concurrent import ConcurrentHosts
 from requorum.plugin.scheduling.ordering import Place
 from requorum.plugin.site.collection import NOWHERE, ORDER, PARAMETERS, SiteCollection
-from requorum.plugin.site.errors import describe_error, locate_error
-from requorum.plugin.site.nodes import PREFIX, is_plain_test, site_of, site_step_id
+from requorum.plugin.site.errors import describe_error, locate_error, redact_site_text
+from requorum.plugin.site.nodes import is_plain_test, site_of, site_step_id
 from requorum.plugin.steps.assertions import describe_mismatch
 from requorum.plugin.steps.definition import ATTRIBUTE, Step
 from requorum.plugin.steps.failure import Effect, Failure, StepFailedError, failure_block
@@ -58,7 +55,7 @@ from requorum.run.executor import OrphanedError
 from requorum.run.roles import CONTROL_NODE
 
 _FAILURE = "requorum_failure"
-"""The attribute of a report that carries its `Failure` as plain data, which xdist can send to the controller."""
+"""The attribute of a report that carries its `Failure` as bytes, which xdist can send to the controller."""
 
 
 def step_of(item: pytest.Item) -> Step:
@@ -75,7 +72,7 @@ def host_of(item: pytest.Item) -> str:
 
 def step_id(nodeid: str) -> str:
     """Return the step id in a node id, such as ``test_fence[etcd-1]``. That of a site step includes its file."""
-    return site_step_id(nodeid) if nodeid.startswith(PREFIX) else nodeid.rpartition("::")[2]
+    return site_step_id(nodeid) if nodeid.startswith(SITE_PREFIX) else nodeid.rpartition("::")[2]
 
 
 def failure_of(report: pytest.TestReport) -> tuple[Failure, str] | None:
@@ -83,27 +80,9 @@ def failure_of(report: pytest.TestReport) -> tuple[Failure, str] | None:
     attached = getattr(report, _FAILURE, None)
     if attached is None:
         return None
-    fields, run_changes = attached
-    problems = tuple(map(_decode_problem, fields["problems"]))
-    return Failure(**fields | {"problems": problems}), run_changes
-
-
-def _encode(value: Any) -> Any:
-    """Return a failure, or a part of one, in the built-in types that an xdist worker can send."""
-    if dataclasses.is_dataclass(value):
-        return {field.name: _encode(getattr(value, field.name)) for field in dataclasses.fields(value)}
-    if isinstance(value, tuple):
-        return tuple(map(_encode, value))
-    if isinstance(value, Evidence):
-        return value.name
-    return str(value) if isinstance(value, str) else value  # A subclass, such as LogAdvice, cannot be sent.
-
-
-def _decode_problem(fields: dict[str, Any]) -> Problem:
-    values = dict(fields)
-    values["decisions"] = Decisions(**fields["decisions"])
-    values["evidence"] = Evidence.__members__.get(fields["evidence"])
-    return Problem(**values)
+    # Safe to unpickle: this process or one of its own workers has made the report.
+    failure, run_changes = pickle.loads(attached)
+    return failure, run_changes
 
 
 class StepRunner:
@@ -168,7 +147,11 @@ class StepRunner:
             if self.sites:
                 self.sites.require_usable(collected)
             self._collected = [_as_function(item) for item in collected if step_of(item)]
-            selection.require_own_host(self._collected, options.PROJECT / "conftest.py")
+            try:
+                selection.require_own_host(self._collected, options.PROJECT / "conftest.py")
+            except pytest.UsageError:
+                items.clear()  # testinfra's fixture has added its own host to their ids, so they cannot be ordered.
+                raise
 
     @pytest.hookimpl(specname="pytest_collection_finish", tryfirst=True)
     def pytest_write_plan(self, session: pytest.Session) -> None:
@@ -225,6 +208,8 @@ class StepRunner:
 
     def _record_end(self, nodeid: str, how: StepOutcome, reason: str) -> None:
         step = step_id(nodeid)
+        if nodeid.startswith(SITE_PREFIX):
+            reason = redact_site_text(reason)
         self.run.journal.add(StepEnded(step, step.partition("[")[2].rstrip("]"), how, reason))
 
     @pytest.hookimpl(wrapper=True, tryfirst=True)
@@ -360,6 +345,8 @@ class StepRunner:
         """Replace the traceback with a failure block. Only a bug in Requorum keeps its traceback."""
         report = yield
         error = call.excinfo.value if call.excinfo else None
+        if site_of(item):
+            _redact_report(report)
         if call.when == "setup" and isinstance(error, pytest.skip.Exception) and self._may_be_left_out(item):
             self._record_end(item.nodeid, "skipped", _skip_reason(error))
         if site_of(item) and error and not isinstance(error, pytest.skip.Exception):
@@ -374,7 +361,7 @@ class StepRunner:
         changed = describe_run_changes(self.run.journal)
         if isinstance(error, StepFailedError):
             block = error.failure.block(changed)
-            setattr(report, _FAILURE, (_encode(error.failure), changed))
+            setattr(report, _FAILURE, pickle.dumps((error.failure, changed)))
         elif isinstance(error, RemoteError):
             heading = f"The step failed on {error.host}."
             block = failure_block(
@@ -422,6 +409,14 @@ def _describe_interruption(context: StepContext, error: BaseException) -> str:
 
 def _skip_reason(skipped: BaseException) -> str:
     return str(skipped) or "no reason was given"
+
+
+def _redact_report(report: pytest.TestReport) -> None:
+    """Redact what pytest itself has kept of a site step: its captured output, and why it was skipped."""
+    report.sections = [(name, redact_site_text(text)) for name, text in report.sections]
+    if isinstance(report.longrepr, tuple):
+        file, line, reason = report.longrepr
+        report.longrepr = (file, line, redact_site_text(reason))
 
 
 def _as_function(item: pytest.Item) -> pytest.Function:

@@ -6,6 +6,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 
 from requorum.audit.journal.records import Ended
+from requorum.audit.report.terms import display_name
 from requorum.common import invocation
 from requorum.common.wording import command
 from requorum.etcd.tls.certificates import NO_CERTIFICATES
@@ -14,7 +15,6 @@ from requorum.plugin.outcome import DONE, FIX, INTERRUPTED, NONE_CHOSEN, UNCHANG
 from requorum.plugin.output import last_block
 from requorum.plugin.output.alike import merge_tasks
 from requorum.plugin.output.layout import flowed, labelled, unique
-from requorum.plugin.output.terminal import display_name
 from requorum.plugin.screens.names import HostNames
 from requorum.plugin.screens.next_step import Stop, describe_precautions, rank_problems
 from requorum.plugin.steps.failure import EFFECTS

@@ -8,20 +8,23 @@ from dataclasses import dataclass, replace
 
 from requorum.audit.journal.records import Ended
 from requorum.common import invocation
-from requorum.common.decisions import Decisions
+from requorum.common.decisions import UNDECIDED, Decisions
 from requorum.common.parsing.setting_names import is_setting
 from requorum.common.problems import Problem
-from requorum.common.wording import lines
+from requorum.common.wording import Detailed, lines
 from requorum.plugin.cluster import cluster_of
 from requorum.plugin.outcome import DONE, FAILED, INTERRUPTED, REFUSED
 from requorum.plugin.output.alike import merge_advice, merge_alike, merge_problems
 from requorum.plugin.output.last_block import blocking_problems
 from requorum.plugin.output.layout import flowed, unique
+from requorum.plugin.screens.choice import choose_advice
 from requorum.plugin.screens.names import HostNames
 from requorum.plugin.screens.state import describe_state
 from requorum.plugin.steps.failure import Failure
+from requorum.run.advice import Tried
 from requorum.run.base_run import BaseRun
 from requorum.run.causes import Causes, Repairable, find_causes, find_causes_of_check
+from requorum.run.outlook import add_decisions
 from requorum.run.verdict import Verdict
 
 
@@ -53,11 +56,18 @@ def with_next_step(ended: Ended, run: BaseRun, stop: Stop) -> Ended:
     if ended.exit not in (FAILED, INTERRUPTED, REFUSED):
         return ended
     causes = rank_problems(run, stop)
-    step = _follow_failure(run, ended, stop, causes)
+    all_advice = _list_advice(run, stop, causes)
+    advice = _choose(run, all_advice, causes)
+    step = _follow_failure(run, ended, stop, _lay_out(run, advice, causes))
+    rest = ""
+    if isinstance(stop.advice, Detailed):
+        rest = _point_to_rest(stop.advice.code)
+    elif causes.first and lines(*advice).count("\n") < lines(*all_advice).count("\n"):
+        rest = _point_to_rest(causes.first[0].code)
     return replace(
         ended,
         causes=unique([stop.reason, *_describe(run, causes.first), *_describe_unexplained(run, stop)]),
-        also=_name_others(run, causes.others),
+        also=lines(_name_others(run, causes.others), rest),
         next_step=step.text,
         next_command=step.command,
     )
@@ -94,11 +104,10 @@ def _follow_success(run: BaseRun, ended: Ended) -> NextStep:
     return NextStep()
 
 
-def _follow_failure(run: BaseRun, ended: Ended, stop: Stop, causes: Causes) -> NextStep:
+def _follow_failure(run: BaseRun, ended: Ended, stop: Stop, advice: Sequence[str]) -> NextStep:
     preview = NextStep("To see what a recovery would do, run:", invocation.command("plan"))
     has_begun = run.diagnosis is not None and not stop.reason
     is_failed_check = run.mode == "checks" and has_begun and ended.exit == FAILED
-    advice = _list_advice(run, stop, causes)
     if is_failed_check and not advice:
         return preview
     text = lines(*advice)
@@ -137,7 +146,7 @@ def _list_advice(run: BaseRun, stop: Stop, causes: Causes) -> list[str]:
     to_resolve = [_without_own_name(problem) for problem in causes.first if problem not in repaired]
 
     # Each text comes with its host, which is empty if it concerns the whole cluster.
-    texts = [("", stop.advice)]
+    texts = [("", stop.advice.brief if isinstance(stop.advice, Detailed) else stop.advice)]
     texts += [(problem.host, problem.remedy) for problem in to_resolve]
     for failure in stop.failures:
         # The advice of a check is only to make a plan.
@@ -146,11 +155,27 @@ def _list_advice(run: BaseRun, stop: Stop, causes: Causes) -> list[str]:
             texts += [(failure.host, text) for text in failure.next_steps if not text.endswith(remedies)]
     if refusal:
         texts += [("", text) for text in refusal.advice if not text.endswith(remedies)]
-    advice = list(merge_advice([(host, text) for host, text in texts if text], [*causes.first, *to_resolve]))
+    return list(merge_advice([(host, text) for host, text in texts if text], [*causes.first, *to_resolve]))
+
+
+def _choose(run: BaseRun, advice: list[str], causes: Causes) -> list[str]:
+    if run.diagnosis is None:
+        return advice
+    working = run.diagnosis.plan(Tried).working
+    return choose_advice(advice, run.request, working, add_decisions(UNDECIDED, causes.first))
+
+
+def _lay_out(run: BaseRun, advice: Sequence[str], causes: Causes) -> list[str]:
+    texts = list(advice)
     if any(problem.decisions for problem in causes.first):
-        advice[:-1] = map(_as_flags, advice[:-1])  # The last advice has the command that continues.
+        texts[:-1] = map(_as_flags, texts[:-1])  # The last advice has the command that continues.
     names = HostNames(run.inventory.all_names)
-    return [flowed(names.shorten_subject(text)) for text in advice]
+    return [flowed(names.shorten_subject(text)) for text in texts]
+
+
+def _point_to_rest(code: str) -> str:
+    explain = invocation.subcommand(f"explain {code}")
+    return f"More advice is in `{explain}`, -v and the report."
 
 
 def _without_own_name(problem: Problem) -> Problem:
@@ -163,6 +188,7 @@ def _without_own_name(problem: Problem) -> Problem:
 def _as_flags(advice: str) -> str:
     """Return advice with only the flags of a recovery command that it has on a line of its own."""
     command = re.escape(invocation.command("recovery"))
+    advice = re.sub(rf"\brun:\n +{command} (.+)", r"run `recover` with `\1`.", advice)
     return re.sub(rf":\n +{command} (.+)", r": run `recover` with `\1`.", advice)
 
 

@@ -18,8 +18,7 @@ from pathlib import Path, PurePath
 from types import FrameType
 
 from requorum.audit.journal.records import ChangeEnded, ChangeIntended, ChangeResult
-from requorum.plugin.site.errors import is_site_file
-from requorum.remote.redact import redact
+from requorum.plugin.site.errors import is_site_file, redact_site_text
 from requorum.remote.testinfra import TestinfraHost
 from requorum.run.base_run import BaseRun
 from requorum.run.executor import OrphanedError
@@ -37,7 +36,7 @@ class SiteAction:
     def __init__(self, run: BaseRun, step: str, host: str, text: str) -> None:
         self._run, self._step, self._host = run, step, host
         listing = _list_body(inspect.currentframe(), run.inventory.steps)
-        self._shown = redact("\n".join([f"site action: {text}", *(f"  {line}" for line in listing)]))
+        self._shown = redact_site_text("\n".join([f"site action: {text}", *(f"  {line}" for line in listing)]))
         self._identity = hashlib.sha256(step.encode()).hexdigest()[:12]
 
     def begin(self) -> None:

@@ -16,9 +16,8 @@ from allure_commons.types import AttachmentType
 from requorum.audit.journal.file import JournalError
 from requorum.audit.journal.records import ATTACHMENTS, Attached, SectionBegan, SectionEnded, StepOutcome
 from requorum.plugin.scheduling.runner import host_of, step_id
-from requorum.plugin.site.errors import SITE_ERRORS
+from requorum.plugin.site.errors import SITE_ERRORS, redact_site_text
 from requorum.plugin.steps.step import StepSkippedError
-from requorum.remote.redact import redact
 from requorum.run.base_run import BaseRun
 
 
@@ -48,7 +47,7 @@ class _Listener:
     @allure_commons.hookimpl
     def start_step(self, uuid: object, title: object) -> None:
         """Journal the title. The arguments of a decorated function are left out, because they may be secrets."""
-        self._run.journal.add(SectionBegan(self._step, self._host, str(uuid), redact(str(title))))
+        self._run.journal.add(SectionBegan(self._step, self._host, str(uuid), redact_site_text(str(title))))
 
     @allure_commons.hookimpl
     def stop_step(self, uuid: object, exc_val: BaseException | None) -> None:
@@ -73,9 +72,10 @@ class _Listener:
 
     def _attach(self, content: bytes, name: str, kind: object, extension: str) -> None:
         """Save the content in the run's directory, with secrets in text redacted, and journal its checksum."""
-        fallback = "application/octet-stream"
-        with suppress(UnicodeDecodeError):
-            content, fallback = redact(content.decode()).encode(), "text/plain"
+        text = content.decode(errors="surrogateescape")
+        fallback = "text/plain" if text == content.decode(errors="ignore") else "application/octet-stream"
+        # A log with one invalid byte is still a text, and an image has nothing that looks like a secret.
+        content = redact_site_text(text).encode(errors="surrogateescape")
         if isinstance(kind, AttachmentType):
             extension, kind = kind.extension, kind.mime_type
         extension = re.sub(r"[^A-Za-z0-9]", "", extension)[:16] or "attach"
@@ -84,4 +84,6 @@ class _Listener:
         path = self._run.folder / ATTACHMENTS / f"{digest}.{extension}"
         path.parent.mkdir(exist_ok=True)
         path.write_bytes(content)
-        self._run.journal.add(Attached(self._step, self._host, redact(str(name)), media_type, path.name, digest))
+        self._run.journal.add(
+            Attached(self._step, self._host, redact_site_text(str(name)), media_type, path.name, digest)
+        )

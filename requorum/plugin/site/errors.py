@@ -8,6 +8,7 @@ from pathlib import Path
 
 import pytest
 
+from requorum.common.environment_secrets import hide_environment
 from requorum.plugin.steps.assertions import assertion_message
 from requorum.remote.recording import recorded_errors
 from requorum.remote.redact import redact
@@ -29,15 +30,24 @@ def is_site_file(file: str, directories: Sequence[Path]) -> bool:
     )
 
 
+def redact_site_text(text: str) -> str:
+    """Return a text that site code has composed, without recognizable secrets and those of the environment."""
+    return redact(hide_environment(text))
+
+
 def describe_error(error: BaseException) -> str:
     """Return what went wrong, with secrets redacted."""
     if isinstance(error, AssertionError):
         assertion = assertion_message(error)
-        return "The assertion is false." if assertion in ("no", "none", "nothing") else recorded_errors(assertion)
+        return "The assertion is false." if assertion in ("no", "none", "nothing") else _redact_error(assertion)
     if isinstance(error, (SiteError, pytest.fail.Exception)):
-        return redact(str(error))
+        return redact_site_text(str(error))
     message = error.msg if isinstance(error, SyntaxError) else str(error)
-    return recorded_errors(f"{type(error).__name__} was raised{f': {message}' if message else '.'}")
+    return _redact_error(f"{type(error).__name__} was raised{f': {message}' if message else '.'}")
+
+
+def _redact_error(text: str) -> str:
+    return recorded_errors(hide_environment(text))
 
 
 def locate_error(error: BaseException, directories: Sequence[Path]) -> str:

@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
+from requorum.audit.journal.file import SITE_PREFIX
 from requorum.plugin.site import fixtures
 from requorum.plugin.site.placement import is_plain
 
@@ -22,9 +23,6 @@ if TYPE_CHECKING:
 
     from requorum.plugin.site.directories import Site
     from requorum.plugin.steps.definition import Step
-
-PREFIX = "site:"
-"""The start of the node id of every site test."""
 
 
 def without_separators(text: str) -> str:
@@ -65,7 +63,7 @@ class SiteDirectory(pytest.Collector):
 
 
 def site_node(parent: pytest.Collector, site: Site, path: Path) -> pytest.Collector:
-    nodeid = PREFIX + without_separators(str(site.label / path.relative_to(site.root)))
+    nodeid = SITE_PREFIX + without_separators(str(site.label / path.relative_to(site.root)))
     kind = SiteModule if path in site.modules else SiteDirectory
     node: SiteModule | SiteDirectory = kind.from_parent(parent, name=path.name, path=path, nodeid=nodeid)
     node.site = site

@@ -5,19 +5,20 @@ from __future__ import annotations
 import difflib
 import inspect
 import math
-import runpy
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from pathlib import Path
 
 from requorum.plugin import ACTS, ALWAYS
+from requorum.plugin.scheduling.ordering import read_steps
 from requorum.plugin.site.errors import SiteError
-from requorum.plugin.steps.definition import ATTRIBUTE, DECLARATION, Declaration, Step
+from requorum.plugin.steps.definition import DECLARATION, Declaration, Step
 from requorum.run.roles import LocalRole
 from requorum.run.verdict import Verdict
 
 BY_FIXTURES = ""
 """The role of a site step without `on`. Its fixtures decide where it runs."""
+SITE_LABEL = " (site)"
 
 _NEXT_TO = 0.1
 """How far the number of a step placed by name is from that of the shipped step."""
@@ -36,12 +37,7 @@ class Shipped:
     @classmethod
     def read(cls, directory: Path, roles: Mapping[str, str], *, are_checks: bool) -> Shipped:
         """Read the definitions from the source. With pytest-xdist, the controller never collects them."""
-        steps = {
-            name.removeprefix("test_"): definition
-            for path in sorted(directory.glob("test_*.py"))
-            for name, value in runpy.run_path(str(path)).items()
-            if inspect.isfunction(value) and isinstance(definition := getattr(value, ATTRIBUTE, None), Step)
-        }
+        steps = {name.removeprefix("test_"): step for name, step in read_steps(directory).items()}
         return cls(steps, roles, are_checks)
 
     def define(self, function: Callable[..., object]) -> Step:
@@ -52,7 +48,7 @@ class Shipped:
         if len(places) > 1:
             raise SiteError("Give @step only one of a number, before= and after=.")
         if declared.number is not None:
-            number = self._checked_number(declared.number)
+            number = _checked_number(declared.number)
         elif places:
             neighbour = self._named(places[0])
             number = round(neighbour.number + (_NEXT_TO if declared.before is None else -_NEXT_TO), 1)
@@ -63,9 +59,13 @@ class Shipped:
             number = min(step.number for step in self.steps.values()) + 0.5  # the first step only checks the verdict
         else:
             raise SiteError('@step needs a place: before="NAME", after="NAME" or a number such as 41.45.')
+        title = _title(function, declared.title)
+        # The screens and the reports tell steps apart by their number and title.
+        if (number, title) in ((step.number, step.title) for step in self.steps.values()):
+            title += SITE_LABEL
         return Step(
             number,
-            _title(function, declared.title),
+            title,
             BY_FIXTURES if declared.on is None else _role(declared.on, self.roles),
             when if declared.when is None else _verdicts(declared.when),
             declared.parallel,
@@ -73,14 +73,6 @@ class Shipped:
             blocks=declared.blocks,
             survivor_first=declared.survivor_first,
         )
-
-    def _checked_number(self, number: object) -> float:
-        if isinstance(number, bool) or not isinstance(number, (int, float)) or not 0 < number < math.inf:
-            raise SiteError(f"The number of a step must be positive, such as 41.45. Found: {number!r}.")
-        for name, step in self.steps.items():
-            if step.number == number and not self.are_checks:  # the order of checks has no consequence
-                raise SiteError(f'Step {step.number} is test_{name}. Use before="{name}" or after="{name}".')
-        return number
 
     def _named(self, given: object) -> Step:
         name = str(given).removeprefix("test_")
@@ -97,6 +89,12 @@ class Shipped:
 
 def is_plain(function: Callable[..., object]) -> bool:
     return not hasattr(function, DECLARATION)
+
+
+def _checked_number(number: object) -> float:
+    if isinstance(number, bool) or not isinstance(number, (int, float)) or not 0 < number < math.inf:
+        raise SiteError(f"The number of a step must be positive, such as 41.45. Found: {number!r}.")
+    return number
 
 
 def _title(function: Callable[..., object], given: str | None) -> str:

@@ -28,6 +28,13 @@ class Step:
     stage: str = ""
     read_only: bool = False
     needs_login: bool = True
+    name: str = ""
+    """The function of a shipped step, by which the library knows it. A site step has no name here."""
+
+    @property
+    def position(self) -> tuple[float, bool]:
+        """The key that orders steps. At the same number, the shipped step comes first."""
+        return self.number, not self.name
 
 
 @dataclass(frozen=True)

@@ -12,15 +12,24 @@ from typing import NoReturn, TypeVar, cast
 import pytest
 
 from requorum.audit.journal.file import JOURNAL_REMEDY, JournalError
-from requorum.audit.journal.records import BackupVerified, Noted, NoteTopic, Phase, PhaseBegan, PhaseEnded, StepOutcome
+from requorum.audit.journal.records import (
+    BackupVerified,
+    Noted,
+    NoteTopic,
+    Phase,
+    PhaseBegan,
+    PhaseEnded,
+    StepOutcome,
+    TaskCause,
+)
+from requorum.common.files import sha256_of
 from requorum.common.problems import Problem
-from requorum.common.wording import Lasting
-from requorum.offline.backups.format import sha256_of
+from requorum.common.wording import AfterLoss, Lasting, WithoutBump, as_sentence
 from requorum.plugin.cluster import cluster_of
 from requorum.plugin.output.layout import sentence, unique
 from requorum.plugin.run_hooks import hooks_of
 from requorum.plugin.site.actions import SiteAction
-from requorum.plugin.site.errors import SITE_ERRORS, SiteError, describe_error, locate_error
+from requorum.plugin.site.errors import SITE_ERRORS, SiteError, describe_error, locate_error, redact_site_text
 from requorum.plugin.steps.assertions import ProblemsFoundError, assertion_message
 from requorum.plugin.steps.definition import ATTRIBUTE, DECLARATION, Declaration, Step
 from requorum.plugin.steps.failure import Effect, Failure, StepFailedError
@@ -40,10 +49,14 @@ Function = TypeVar("Function", bound=Callable[..., None])
 Rollback = Callable[[Executor], str]
 """Undoes a failed step with the given executor, and returns a description of what it did."""
 
+NOT_COMPARED = "The members could not be compared."
+"""Begins the reason of a check that `skip_comparison` has ended."""
 FIX_AND_RERUN = "Fix what was found, then run the same command again."
 INSPECT_HOST = (
-    "Check the state of etcd, its service log and the free disk space on the host. Then run the same command again."
+    "Beyond what is shown above, the cause is not known. "
+    "Correct any fault that it shows, and run the same command again."
 )
+"""The advice for a failed change, unless a cause has been observed. It guesses none."""
 
 _ErrorType = type[BaseException] | None
 _EXPECTED_ERRORS = (AssertionError, RemoteError, ChangeStoppedError, JournalError, MissingFactError)
@@ -71,7 +84,7 @@ def step(
     A shipped step gives `number`, `title`, `on` and `when`. For a site step, docs/reference/step-api.md has the defaults.
 
     Args:
-        number: its position. A step finishes on all its hosts before the next one starts.
+        number: its position and its label, and nothing else. A step finishes on all its hosts before the next one starts.
         title: what the terminal and the report call it. Without a number, it may be the first argument.
         before: instead of a number, the name of the shipped step that a site step precedes.
         after: instead of a number, the name of the shipped step that a site step follows.
@@ -111,6 +124,7 @@ def step(
                 stage,
                 read_only,
                 needs_login,
+                function.__name__,
             )
             setattr(function, ATTRIBUTE, definition)
         return function
@@ -142,6 +156,10 @@ class StepContext:
     is_read_only: bool = False
     """The step is a site's check or plain test, in which an action is a mistake."""
 
+    def redact(self, text: str) -> str:
+        """Return a text of this step as it may be shown and recorded. Requorum's own steps put no secret in one."""
+        return redact_site_text(text) if self.is_site else text
+
     def is_failure(self, error: BaseException | None) -> bool:
         """Return whether an error gets a failure block. In site code, a bug does too."""
         if self.is_site and isinstance(error, SITE_ERRORS):
@@ -164,6 +182,9 @@ def current_step() -> StepContext:
     return context
 
 
+_TASK_CAUSES: dict[type[str], TaskCause] = {AfterLoss: "lost-writes", WithoutBump: "reused-revisions"}
+
+
 def note(text: str, topic: NoteTopic = "") -> None:
     """Add a note to the journal, and so to the terminal and the report.
 
@@ -176,7 +197,9 @@ def note(text: str, topic: NoteTopic = "") -> None:
     if topic == "writable" and (reworded := hooks_of(context.run).reword_writable(text)):
         text = reworded
         topic = ""
-    context.run.journal.add(Noted(context.id, context.host, text, topic, is_lasting=isinstance(text, Lasting)))
+    cause = _TASK_CAUSES.get(type(text), "")
+    is_lasting = isinstance(text, Lasting)
+    context.run.journal.add(Noted(context.id, context.host, context.redact(text), topic, is_lasting, cause=cause))
 
 
 def note_each(lines: Iterable[str | Problem], topic: NoteTopic = "") -> None:
@@ -191,13 +214,18 @@ def note_each(lines: Iterable[str | Problem], topic: NoteTopic = "") -> None:
 def warn(problem: Problem) -> None:
     """Note a problem that fails no step, with its code."""
     context = current_step()
-    text = f"Warning: {with_code(problem)}"
+    text = context.redact(f"Warning: {with_code(problem)}")
     context.run.journal.add(Noted(context.id, context.host, text, code=problem.code))
 
 
 def skip(reason: str) -> NoReturn:
     """End the step as skipped, because it cannot be evaluated or does not apply. Later steps still run."""
     raise pytest.skip.Exception(reason)
+
+
+def skip_comparison(reason: str) -> NoReturn:
+    """End a check as skipped because it could not compare the members' data. The checks then do not exit with 0."""
+    skip(f"{NOT_COMPARED} {as_sentence(reason)}")
 
 
 def needs_lost_quorum() -> None:
@@ -210,7 +238,7 @@ def record_backup(place: PurePosixPath, copy: Path | None, holds: str) -> None:
 
     Args:
         place: its path on the host.
-        copy: its copy in the run's directory on the control node, or None if it was not fetched.
+        copy: its copy in the run's `backup_folder` on the control node, or None if it was not fetched.
         holds: a description of what it was verified to contain.
     """
     context = current_step()
@@ -218,7 +246,7 @@ def record_backup(place: PurePosixPath, copy: Path | None, holds: str) -> None:
     if copy is not None:
         with copy.open("rb") as file:
             digest = sha256_of(file)
-        relative = str(copy.relative_to(context.run.folder))
+        relative = context.run.copies.name_of(copy)
     context.run.journal.add(BackupVerified(context.id, context.host, str(place), relative, digest, holds))
 
 
@@ -242,6 +270,21 @@ def _remedies(problems: Collection[Problem]) -> tuple[str, ...]:
     return tuple(remedies)
 
 
+def _redact_failure(failure: Failure) -> Failure:
+    """Return the failure of a site step, any of whose texts may quote a secret."""
+    problems = []
+    for problem in failure.problems:
+        summary = redact_site_text(problem.summary)
+        problems.append(replace(problem, summary=summary, remedy=redact_site_text(problem.remedy)))
+    return replace(
+        failure,
+        expected=redact_site_text(failure.expected),
+        details=tuple(map(redact_site_text, failure.details)),
+        next_steps=tuple(map(redact_site_text, failure.next_steps)),
+        problems=tuple(problems),
+    )
+
+
 class _Phase:
     """The part that the three phases share. Each is a context manager."""
 
@@ -255,6 +298,7 @@ class _Phase:
         context = current_step()
         if context.phase is not None:
             raise RuntimeError(f"phases cannot be nested: {self.phase} inside {context.phase}")
+        self.text = context.redact(self.text)
         context.text, context.phase = self.text, self.phase
         context.run.journal.add(PhaseBegan(context.id, context.host, self.phase, self.text))
         return context
@@ -282,7 +326,8 @@ class _Phase:
         if error is None or not current_step().is_failure(error):
             self._end("passed" if error is None else "interrupted")
             return
-        run, failure = current_step().run, self._failure(error, effect)
+        run = current_step().run
+        failure = self._failure(error, effect)
         if run.mode != "plan" and not isinstance(error, JournalError):
             failure = cluster_of(run).explain(failure, with_log=True)
         failure = self._roll_back(failure)
@@ -301,7 +346,7 @@ class _Phase:
         topic: NoteTopic = "rolled-back"
         try:
             with commands_go_to(executor.run_command):
-                result = f"Rolled back: {sentence(rollback(executor))}"
+                result = context.redact(f"Rolled back: {sentence(rollback(executor))}")
         except BaseException as error:
             if not context.is_failure(error):
                 raise
@@ -318,6 +363,10 @@ class _Phase:
         return replace(failure, effect=effect, details=(*failure.details, result))
 
     def _failure(self, error: BaseException, effect: Effect) -> Failure:
+        failure = self._describe_failure(error, effect)
+        return _redact_failure(failure) if current_step().is_site else failure
+
+    def _describe_failure(self, error: BaseException, effect: Effect) -> Failure:
         context = current_step()
         host = context.host if context.host != CONTROL_NODE else CONTROL_NODE_LABEL
         advice = (self.otherwise or (FIX_AND_RERUN if context.is_site else self.default_advice),)

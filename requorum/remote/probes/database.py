@@ -3,19 +3,24 @@
 from __future__ import annotations
 
 import base64
+import re
 import shlex
 from collections.abc import Generator
+from contextlib import suppress
 from typing import Protocol
 
-from requorum.etcd.storage.backend import Value, serve
+from requorum.etcd.storage.backend import Db, Value, read_db, serve
 from requorum.etcd.storage.bolt_reader import Range
-from requorum.etcd.storage.errors import DataError
+from requorum.etcd.storage.errors import ConcurrentWriteError, DataError
 from requorum.remote import RemoteError, Result
+from requorum.remote.errors import has_disk_error
 
+_ATTEMPTS = 5
 _GUESSED_BYTES = 1 << 20
 _ANY_FILE = ""
-_DD_FAILED = 1
-"""The exit status of dd if the file is missing or its disk reports an error."""
+_FILE_ERROR = re.compile(r"No such file|(Is|Not) a directory|Permission denied|Too many levels")
+"""What the kernel says of a path that is no readable file."""
+_SIZE = re.compile(r"^size=(\d+)$", re.MULTILINE)
 _last_read: dict[tuple[str, str, str], list[Range]] = {}
 """The ranges of the latest read, by host, reader and path.
 
@@ -32,6 +37,14 @@ class FileHost(Protocol):
     def run(self, script: str, *, seconds: float, clients_data: bool) -> Result: ...
 
 
+def read_busy_database(remote: FileHost, snap: str, name: str = "db") -> Db:
+    """Summarize a database that etcd may be writing to. Raises ConcurrentWriteError if that spoils every attempt."""
+    for _ in range(_ATTEMPTS - 1):
+        with suppress(ConcurrentWriteError):
+            return read_database(remote, snap, read_db(), name)
+    return read_database(remote, snap, read_db(), name)
+
+
 def read_database(
     remote: FileHost, snap: str, reader: Generator[list[Range], list[bytes], Value], name: str = "db"
 ) -> Value:
@@ -43,30 +56,17 @@ def read_database(
     Raises DataError if the database cannot be read, and RemoteError if the host gives no usable answer.
     """
     path = f"{snap}/{name}"
-    flags = "iflag=skip_bytes,count_bytes bs=64K status=none"
     kind = getattr(reader, "__name__", "")
     guessed = _last_read.pop((remote.name, kind, path), None) or _last_read.get((remote.name, kind, _ANY_FILE), [])
     asked: list[Range] = []
     ahead: list[bytes] = []
 
-    def fetch(wanted: list[Range]) -> list[bytes]:
-        lines = [f"dd if={shlex.quote(path)} skip={at} count={size} {flags} | base64 -w0; echo" for at, size in wanted]
-        result = remote.run("set -e -o pipefail\n" + "\n".join(lines), seconds=60, clients_data=True)
-        if result.exit == _DD_FAILED:
-            raise DataError(f"{path} cannot be read: {result.stderr.strip()}")
-        # Any other failure, such as a killed or missing program, is no evidence against the database.
-        blocks = _decode_blocks(result.stdout) if result.exit == 0 else []
-        if len(blocks) != len(wanted):
-            failure = result.stderr.strip() or f"other output, and exit status {result.exit}"
-            raise RemoteError(remote.name, expected=f"parts of {path}", found=failure, advice="Rerun.")
-        return blocks
-
     def read(wanted: list[Range]) -> list[bytes]:
         asked.extend(wanted)
         if asked != guessed[: len(asked)]:
-            return fetch(wanted)
+            return _fetch(remote, path, wanted)
         if not ahead:
-            ahead.extend(fetch(guessed))
+            ahead.extend(_fetch(remote, path, guessed))
         return ahead[len(asked) - len(wanted) : len(asked)]
 
     value = serve(reader, read)
@@ -74,6 +74,31 @@ def read_database(
         _last_read[remote.name, kind, path] = asked
         _last_read[remote.name, kind, _ANY_FILE] = asked
     return value
+
+
+def _fetch(remote: FileHost, path: str, wanted: list[Range]) -> list[bytes]:
+    """Return these ranges of a file. A block is short only where the file ends."""
+    # Without `fullblock`, the dd of uutils drops the rest of a block that a pipe does not take at once.
+    flags = "iflag=skip_bytes,count_bytes,fullblock bs=64K status=none"
+    quoted = shlex.quote(path)
+    lines = [f"dd if={quoted} skip={at} count={size} {flags} | base64 -w0; echo" for at, size in wanted]
+    script = "\n".join(["set -e -o pipefail", *lines, f"stat -L -c size=%s {quoted} >&2 || true"])
+    result = remote.run(script, seconds=60, clients_data=True)
+    errors = _SIZE.sub("", result.stderr).strip()
+    if result.exit == 1 and (_FILE_ERROR.search(errors) or has_disk_error(errors)):
+        raise DataError(f"{path} cannot be read: {errors}")
+
+    # Any other failure, such as a killed program or an unknown option, is no evidence against the database.
+    blocks = _decode_blocks(result.stdout) if result.exit == 0 else []
+    if len(blocks) != len(wanted):
+        failure = errors or f"other output, and exit status {result.exit}"
+        raise RemoteError(remote.name, expected=f"parts of {path}", found=failure, advice="Rerun.")
+    file_size = _SIZE.search(result.stderr)
+    for (at, size), block in zip(wanted, blocks, strict=True):
+        if file_size and len(block) < min(size, int(file_size[1]) - at):
+            expected = f"{size} bytes at offset {at} of {path}, which has {file_size[1]}"
+            raise RemoteError(remote.name, expected=expected, found=f"{len(block)} from `dd`", advice="Rerun.")
+    return blocks
 
 
 def _decode_blocks(output: str) -> list[bytes]:

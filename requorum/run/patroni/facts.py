@@ -73,6 +73,9 @@ def parse_states(output: str, urls: Sequence[str]) -> dict[str, NodeState]:
             number, response = line.split()
             status = json_object(base64.b64decode(response).partition(b"\r\n\r\n")[2])
             wal, tags = status.get("xlog", {}), status.get("tags", {})
+            nofailover = tags.get("nofailover")
+            if nofailover is None:  # Patroni lets that tag override the priority, even if it is false.
+                nofailover = int(tags.get("failover_priority", 1)) <= 0
             states[urls[int(number)]] = NodeState(
                 timeline=int(status.get("timeline") or 0),
                 position=max(int(wal.get(f"{kind}location") or 0) for kind in ("", "received_", "replayed_")),
@@ -80,8 +83,7 @@ def parse_states(output: str, urls: Sequence[str]) -> dict[str, NodeState]:
                 is_streaming=status.get("replication_state") == "streaming",
                 followers=frozenset(follower["application_name"] for follower in status.get("replication", ())),
                 is_cascading=bool(tags.get("replicatefrom")),
-                may_promote=not (tags.get("nofailover") or status.get("watchdog_failed"))
-                and int(tags.get("failover_priority", 1)) > 0,
+                may_promote=not (nofailover or status.get("watchdog_failed")),
                 is_standby_leader=status["role"] == "standby_leader",
                 is_paused=bool(status.get("pause")),
                 system_id=str(status.get("database_system_identifier", "")),

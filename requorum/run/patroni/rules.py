@@ -16,7 +16,7 @@ from dataclasses import replace
 from requorum.common.consent import Consent, LossKind, flags_for
 from requorum.common.decisions import Decisions
 from requorum.common.problems import Problem
-from requorum.common.wording import command, lines, rerun_with
+from requorum.common.wording import AfterLoss, Lasting, command, lines, rerun_with
 from requorum.etcd.storage.patroni import STALE_KEYS, PatroniCluster
 from requorum.run.patroni.facts import NodeState
 from requorum.run.patroni.plan import PatroniPlan
@@ -57,9 +57,11 @@ def describe_removal(clusters: Sequence[PatroniCluster]) -> str:
 
 
 def list_tasks(clusters: Sequence[PatroniCluster], decisions: Decisions) -> list[str]:
-    tasks = [
-        f"Patroni's cluster {cluster.label} is paused, and its settings may be outdated. "
-        "Check them with `patronictl show-config` before you run `patronictl resume`."
+    tasks: list[str] = [
+        AfterLoss(
+            f"Patroni's cluster {cluster.label} is paused, and its settings may be outdated. "
+            "Check them with `patronictl show-config` before you run `patronictl resume`."
+        )
         for cluster in clusters
         if "config" in cluster.kept
     ]
@@ -68,7 +70,7 @@ def list_tasks(clusters: Sequence[PatroniCluster], decisions: Decisions) -> list
         "`patronictl failover --candidate NODE`. Then start Patroni where you have stopped it.",
         _RESTORE_CONFIG,
     )
-    return [*tasks, check] if Consent(decisions).allows(LossKind.FAILOVER) else tasks
+    return [*tasks, Lasting(check)] if Consent(decisions).allows(LossKind.FAILOVER) else tasks
 
 
 def choose_kept_keys(cluster: PatroniCluster, states: Mapping[str, NodeState]) -> PatroniCluster:

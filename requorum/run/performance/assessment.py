@@ -11,6 +11,7 @@ from dataclasses import replace
 from typing import TypeVar
 
 from requorum.audit.journal.records import MemberMeasured, Noted
+from requorum.common.consent import LossKind
 from requorum.common.problems import Problem
 from requorum.etcd.api.metrics import BOUNDS, Durations
 from requorum.etcd.storage.membership import quorum_of
@@ -68,7 +69,9 @@ def measure_performance(
     has_slow_member = bool(speed.failures or Performance(speed=speed).on_slow_disks)
     may_stall = is_whole and not has_slow_member
     databases = list_databases(serving, is_requested=run.request.defragment)
-    size, relief = judge_size(databases, may_stall=may_stall) if serving else (Performance().size, None)
+    size, relief = Performance().size, None
+    if serving:
+        size, relief = judge_size(databases, may_stall=may_stall, accepts_pause=accepts_pause(run))
     if run.request.defragment:
         # A member without a status would be missing from the count of the voters.
         is_known = len(databases) == len(run.current_diagnosis.members)
@@ -78,6 +81,11 @@ def measure_performance(
     members = tuple(_summarize(observed, periods.get(observed.name)) for observed in cluster)
     too_slow = {problem.host for problem in speed.failures} & {observed.name for observed in serving}
     return Performance(members, speed, size, frozenset(too_slow), relief)
+
+
+def accepts_pause(run: BaseRun) -> bool:
+    """Return whether a member's defragmentation may outlast a lease or a liveness probe."""
+    return run.inventory.consent.allows(LossKind.LEASES)
 
 
 def _is_worth_observing(run: BaseRun, running: Sequence[Member], *, stops_running: bool) -> bool:
@@ -152,7 +160,7 @@ def add_performance(
 
     diagnosis = diagnosis.refused(_check_given_up(performance, given_up))
     if run.request.defragment or performance.relief:
-        diagnosis = _add_relief(diagnosis, performance)
+        diagnosis = _add_relief(run, diagnosis, performance)
     return _add_findings(run, diagnosis, performance)
 
 
@@ -187,14 +195,15 @@ def _is_only_slow(diagnosis: Diagnosis, performance: Performance) -> bool:
     return diagnosis.verdict is Verdict.HEALTHY and bool(performance.speed.failures or performance.on_slow_disks)
 
 
-def _add_relief(diagnosis: SomeDiagnosis, performance: Performance) -> SomeDiagnosis:
+def _add_relief(run: BaseRun, diagnosis: SomeDiagnosis, performance: Performance) -> SomeDiagnosis:
     """Return the diagnosis with the defragmentation. A deployment adds a compaction to its repair of a full quota."""
     if performance.relief is None:
         return diagnosis.refused(performance.speed.having("failure", "warning"))
     if not diagnosis.may_continue:
         return diagnosis
     plan = performance.relief.defragmentation
-    return replace(diagnosis, to_defragment=plan.names).with_plan(plan).refused(plan.obstacles)
+    risks = () if accepts_pause(run) else plan.risks
+    return replace(diagnosis, to_defragment=plan.names).with_plan(plan).refused(plan.obstacles or risks)
 
 
 def _without_symptoms(diagnosis: SomeDiagnosis, explained: set[str]) -> SomeDiagnosis:

@@ -6,17 +6,18 @@ and leaves no state behind, so an interrupted one needs neither a resume nor an 
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator, Sequence
-from dataclasses import dataclass
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, replace
 
 from requorum.common import invocation
+from requorum.common.consent import Consent, LossKind
 from requorum.common.problems import Problem
 from requorum.common.text import size
 from requorum.common.wording import command, lines
 from requorum.etcd.api.responses import Status
 from requorum.etcd.storage.membership import quorum_of
-from requorum.etcd.versions import capabilities
 from requorum.run.performance.facts import Member
+from requorum.run.performance.turns import Limits, Turn, plan_turn
 
 WORTHWHILE_SHARE = 0.05
 """Freeing less of the quota than this is not worth stalling a member, or dropping the history."""
@@ -68,8 +69,11 @@ class Defragmentation:
 
     members: tuple[Shrinking, ...] = ()
     pauses_writes: bool = False
-    """The other members are too few for a quorum."""
+    """The other members are too few for a quorum, or none of them can take over from the leader."""
     obstacles: tuple[Problem, ...] = ()
+    risks: tuple[Problem, ...] = ()
+    """Why it needs the operator's consent."""
+    turns: tuple[Turn, ...] = ()
 
     @property
     def names(self) -> tuple[str, ...]:
@@ -93,28 +97,35 @@ class Defragmentation:
 
 def plan_defragmentation(databases: Sequence[Database]) -> Defragmentation:
     """Return the plan for a cluster whose voters all serve. `databases` has each of them."""
+    chosen = [database for database in databases if database.is_worth_defragmenting]
+    if not chosen:
+        return Defragmentation()
+    statuses = {database.member.name: database.status for database in databases}
+    # Reading the leases takes a request for each, which is needless if even the shortest possible one would last.
+    longest = Limits(max(database.defragmented_bytes for database in chosen), lease_seconds=None)
+    if longest.may_outlast_lease:
+        longest = replace(longest, lease_seconds=chosen[0].member.read_shortest_lease())
+
     members = []
-    obstacles: list[Problem] = []
-    for database in databases:
-        if not database.is_worth_defragmenting:
-            continue
+    turns = []
+    lacking_room: list[Problem] = []
+    for database in chosen:
+        member = database.member
         gain = database.file_bytes - database.defragmented_bytes if database.used_bytes else None
-        members.append(Shrinking(database.member.name, database.file_bytes, gain))
+        members.append(Shrinking(member.name, database.file_bytes, gain))
+        limits = Limits(database.defragmented_bytes, longest.lease_seconds, member.probe_seconds)
+        turns.append(plan_turn(member.name, statuses, limits))
         # etcd writes the new file beside the old one.
-        obstacles += database.member.check_room(database.defragmented_bytes)
-    if members:
-        obstacles = check_versions(database.status.version for database in databases) or obstacles
+        lacking_room += member.check_room(database.defragmented_bytes)
     voters = len(databases)
-    return Defragmentation(tuple(members), voters - 1 < quorum_of(voters), tuple(obstacles))
-
-
-def check_versions(versions: Iterable[str]) -> list[Problem]:
-    """Return a problem if one of these versions must not be defragmented while clients can write."""
-    for version in versions:
-        if capabilities(version).defragments_unsafely:
-            summary = f"If etcd {version} crashes during a defragmentation, the members' data can differ afterwards."
-            return [Problem("defragment-unsafe-version", "", summary, "Upgrade etcd to 3.5.6 or later first.")]
-    return []
+    return Defragmentation(
+        members=tuple(members),
+        pauses_writes=voters - 1 < quorum_of(voters) or not all(turn.successor for turn in turns),
+        # The members are alike, so one of them stands for all.
+        obstacles=next((turn.obstacles for turn in turns if turn.obstacles), tuple(lacking_room)),
+        risks=next((turn.risks for turn in turns if turn.risks), ()),
+        turns=tuple(turns),
+    )
 
 
 def explain_unhealthy() -> Problem:
@@ -127,10 +138,22 @@ def _advise_plan() -> str:
     return lines("To see what the cluster needs, run:", command(invocation.plain("plan")))
 
 
-def take_turns(names: Iterable[str], is_leader: Callable[[str], bool]) -> Iterator[str]:
-    """Yield each member once, and the leader last. Leadership can move, so it is asked for before each turn."""
+def take_turns(
+    names: Iterable[str], read_statuses: Callable[[], Mapping[str, Status]], consent: Consent, *, is_outage: bool
+) -> Iterator[Turn]:
+    """Yield each member's turn. The leader comes last, so that one handover is enough.
+
+    Args:
+        read_statuses: Asks the serving members. Leadership can move, so it is called before each turn.
+        is_outage: The cluster refuses writes until space is freed.
+    """
     waiting = list(names)
     while waiting:
-        name = next((name for name in waiting if not is_leader(name)), waiting[0])
+        serving = read_statuses()
+        leaders = [name for name, status in serving.items() if status.is_leader]
+        name = next((name for name in waiting if name not in leaders), waiting[0])
         waiting.remove(name)
-        yield name
+        if name in serving:
+            yield plan_turn(name, serving, is_outage=is_outage, accepts_pause=consent.allows(LossKind.LEASES))
+        else:
+            yield Turn(name)  # Only a plan gets here, for a member that has yet to start.

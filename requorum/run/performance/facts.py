@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 import re
 import statistics
 from abc import ABC, abstractmethod
@@ -10,12 +11,14 @@ from dataclasses import dataclass, field
 from typing import ClassVar
 
 from requorum.common import invocation
+from requorum.common.decisions import Decisions
 from requorum.common.problems import Problem
 from requorum.common.shell import call, shell_script
 from requorum.common.wording import command, lines
 from requorum.etcd.api.metrics import Durations, Metrics, RoundTrips
 from requorum.etcd.api.responses import Status
 from requorum.etcd.api.timeouts import has_timed_out
+from requorum.run.performance.turns import Turn
 
 COMMIT_SECONDS = 5
 """How long a request gets to commit. That is etcdctl's default."""
@@ -63,17 +66,23 @@ class Member(ABC):
     def check_room(self, needed: int) -> list[Problem]:
         """Return a problem if its disk is known to lack the room for a defragmented database of this size."""
 
-    def advise_on_defragmenting(self, members: Sequence[Member]) -> str:
-        """Return the lines that tell the operator how to defragment these members of its cluster."""
-        return lines("To defragment one member at a time, run:", command(invocation.plain("recovery", defragment=True)))
+    @abstractmethod
+    def read_shortest_lease(self) -> float | None:
+        """Return the time to live of the cluster's shortest lease: infinite if it has none, and None if that is unknown."""
+
+    @property
+    def probe_seconds(self) -> float:
+        """How long it may answer no request before a liveness probe has it killed."""
+        return math.inf
+
+    def advise_on_defragmenting(self, turns: Sequence[Turn], decisions: Decisions) -> str:
+        """Return the lines that tell the operator how to give the members of its cluster these turns."""
+        run = invocation.plain("recovery", decisions, defragment=True)
+        return lines("To defragment one member at a time, run:", command(run))
 
     @abstractmethod
     def advise_on_quota(self, quota: int) -> str:
         """Return how to give every member this quota."""
-
-    @property
-    def is_leader(self) -> bool:
-        return self.status is not None and self.status.leader == self.status.member_id
 
 
 def parse_election_timeout(milliseconds: str) -> float | None:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection, Iterator, Mapping
 
 from requorum.audit.journal.records import RepairFound
-from requorum.audit.report.terms import REPAIR, Terms
+from requorum.audit.report.terms import REPAIR
 from requorum.common.text import size
 from requorum.run.base_run import BaseRun
 from requorum.run.description import DATA_LOSS, WARNING, Description, Descriptions, Item
@@ -18,17 +18,12 @@ PAUSE_WARNING = (WARNING, "Writes will pause during a defragmentation, because t
 
 
 class Defragment(Description[BaseRun]):
+    terms = REPAIR
+    survivor = ""
+
     @property
     def _plan(self) -> Defragmentation:
         return self.run.current_diagnosis.plan(Defragmentation)
-
-    @property
-    def terms(self) -> Terms:
-        return REPAIR
-
-    @property
-    def survivor(self) -> str:
-        return ""
 
     def records(self) -> Iterator[RepairFound]:
         if self._plan.members:
@@ -62,9 +57,13 @@ class Defragment(Description[BaseRun]):
 def describe_turns(plan: Defragmentation) -> Iterator[Item]:
     """Yield what the operator confirms. It has no sizes, because those keep changing."""
     order = " One at a time, and the leader last." if len(plan.members) > 1 else ""
+    if any(turn.successor for turn in plan.turns):
+        order += " A leader first hands over its leadership."
     yield "Defrag", f"{', '.join(plan.names)}.{order} A member answers no request during its turn."
     if plan.pauses_writes:
         yield PAUSE_WARNING
+    if plan.risks:
+        yield WARNING, "A turn may outlast a client's lease or a liveness probe."
 
 
 def describe_defragmentation(run: BaseRun) -> Descriptions | None:

@@ -6,7 +6,8 @@ from collections.abc import Sequence
 from dataclasses import replace
 
 from requorum.audit.journal.records import Severity
-from requorum.common import bundle, invocation
+from requorum.common import invocation
+from requorum.common.decisions import UNDECIDED
 from requorum.common.problems import Problem
 from requorum.common.text import size
 from requorum.common.wording import command, lines
@@ -15,6 +16,7 @@ from requorum.etcd.config.values import UNLIMITED_QUOTA
 from requorum.run.performance.defragmentation import WORTHWHILE_SHARE, Database, Defragmentation, plan_defragmentation
 from requorum.run.performance.facts import Observed
 from requorum.run.performance.findings import Finding, Findings, Relief
+from requorum.run.performance.turns import ACCEPT_PAUSE
 
 FAILURE_SHARE = 0.95
 
@@ -48,11 +50,14 @@ def _share(database: Database) -> float:
     return database.file_bytes / database.quota if database.quota else 0
 
 
-def judge_size(databases: Sequence[Database], *, may_stall: bool) -> tuple[Findings, Relief | None]:
+def judge_size(
+    databases: Sequence[Database], *, may_stall: bool, accepts_pause: bool = False
+) -> tuple[Findings, Relief | None]:
     """Return one finding for the cluster if a database is nearly full, and the repair that a recovery offers for it.
 
     Args:
         may_stall: Every member serves and is fast, so that the quorum can do without one during its defragmentation.
+        accepts_pause: The operator has consented to a turn that may outlast a lease or a liveness probe.
     """
     if any(NOSPACE in error for database in databases for error in database.status.errors):
         return Findings(), None  # The alarm is a finding of its own, and has a repair.
@@ -78,9 +83,10 @@ def judge_size(databases: Sequence[Database], *, may_stall: bool) -> tuple[Findi
     offer = None
     if may_stall:
         relief = _choose_relief(databases, fullest, fullest.quota, live_bytes)
-        if severity == "failure" and _can_offer(relief, fullest, fullest.quota, live_bytes):
+        lacks_consent = bool(relief.defragmentation.risks) and not accepts_pause
+        if severity == "failure" and not lacks_consent and _can_offer(relief, fullest, fullest.quota, live_bytes):
             offer = relief
-        remedy = _advise(relief, databases, fullest, is_offered=offer is not None)
+        remedy = _advise(relief, fullest, is_offered=offer is not None)
     return Findings((Finding(severity, Problem("quota-nearly-full", fullest.member.name, summary, remedy)),)), offer
 
 
@@ -118,21 +124,22 @@ def _choose_relief(databases: Sequence[Database], fullest: Database, quota: int,
 def _can_offer(relief: Relief, fullest: Database, quota: int, live_bytes: int | None) -> bool:
     if not relief.defragmentation.members or relief.defragmentation.obstacles:
         return False
-    if not fullest.member.is_managed or not bundle.can_defragment():
+    if not fullest.member.is_managed:
         return False
     # The history is dropped only if that is known to make room.
     return not relief.compacts or (live_bytes is not None and has_room(live_bytes, quota))
 
 
-def _advise(relief: Relief, databases: Sequence[Database], fullest: Database, *, is_offered: bool) -> str:
+def _advise(relief: Relief, fullest: Database, *, is_offered: bool) -> str:
     plan = relief.defragmentation
     quota = suggest_quota(fullest.file_bytes)
     raising = lines(fullest.member.advise_on_quota(quota), warn_of_quota(quota))
     if plan.obstacles:
         return lines(str(plan.obstacles[0]), "You can instead raise the quota.", raising)
+    decisions = ACCEPT_PAUSE if plan.risks else UNDECIDED
     if is_offered and relief.compacts:
         advice = "This takes a backup, drops the old revisions and defragments the members:"
-        return lines(advice, command(invocation.plain("recovery")))
+        return lines(advice, command(invocation.plain("recovery", decisions)))
     steps = []
     if not relief.is_enough:
         steps += ["The current keys need most of the quota. Delete keys that you do not need, or raise the quota."]
@@ -147,7 +154,8 @@ def _advise(relief: Relief, databases: Sequence[Database], fullest: Database, *,
             "Compact the history. Every key keeps its value, but clients can no longer read or watch old revisions.",
             fullest.member.compact_command(fullest.status.revision),
         ]
+    for risk in plan.risks:
+        steps.append(f"{risk.host}: {risk.summary} Choose a time at which the clients can bear that.")
     if plan.members:
-        members = [database.member for database in databases if database.member.name in plan.names]
-        steps.append(fullest.member.advise_on_defragmenting(members))
+        steps.append(fullest.member.advise_on_defragmenting(plan.turns, decisions))
     return lines(*steps)

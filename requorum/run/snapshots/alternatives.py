@@ -70,7 +70,7 @@ def offer_alternative(
             break
         del left[best.source]
     command_for = partial(restore_command, to_revision=to_revision)
-    check = "" if own else "Check that it is from this cluster. "
+    check = "" if own and not best.may_be_foreign else "Check that it is from this cluster. "
     if rival := find_rival(best, list(left.values())):
         advice = f"Restore another snapshot. {check}A restore verifies it before any change."
         return lines(*notes, advice, offer_both(best, rival, command_for))

@@ -6,7 +6,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 
 from requorum.common import invocation
-from requorum.common.text import size
+from requorum.common.text import and_more, size
 from requorum.common.times import age
 from requorum.common.wording import lines
 from requorum.etcd.storage.descent import Relation, State, relate
@@ -42,6 +42,8 @@ class FoundSnapshot:
     is_encrypted: bool = False
     is_after_loss: bool = False
     """It is the backup of a cluster that had lost its data, so its revision does not make it newer."""
+    may_be_foreign: bool = False
+    """Nothing shows whose it is: it has no manifest, and any cluster with loopback peer URLs can have its IDs."""
     state: State | None = field(default=None, compare=False, repr=False)
     """None if its records cannot be read during a search."""
 
@@ -141,12 +143,12 @@ def describe_found(snapshots: Sequence[FoundSnapshot], searched: Sequence[str], 
         return text
     if best is None:
         latest = min(snapshots, key=lambda snapshot: snapshot.age)
-        return lines(
-            text, "To verify one and see its revision, run:", f"  {invocation.command('plan', restore=latest.source)}"
-        )
+        plan = invocation.command("plan", restore=latest.source, needs_key=latest.is_encrypted)
+        return lines(text, "To verify one and see its revision, run:", f"  {plan}")
     has_copies = best.has_checksum and not all(snapshot.has_checksum for snapshot in snapshots)
     return lines(
         text,
+        f"Restore {best.source} only if you know that it is from this cluster." if best.may_be_foreign else "",
         "A restore verifies its snapshot before any change. "
         f"To restore the first{' that has a checksum' if has_copies else ''}, run:",
         f"  {restore_command(best)}",
@@ -157,7 +159,7 @@ def _rows(snapshots: Sequence[FoundSnapshot], limit: int, best: FoundSnapshot | 
     rows = [
         describe_snapshot(snapshot) for index, snapshot in enumerate(snapshots) if index < limit or snapshot is best
     ]
-    return [*rows, f"  and {len(snapshots) - len(rows)} more" if len(snapshots) > len(rows) else ""]
+    return [*rows, f"  {and_more(len(snapshots) - len(rows))}" if len(snapshots) > len(rows) else ""]
 
 
 def describe_snapshot(snapshot: FoundSnapshot) -> str:
@@ -169,4 +171,5 @@ def describe_snapshot(snapshot: FoundSnapshot) -> str:
     details += [] if snapshot.has_checksum else ["a copy without a checksum"]
     details += ["encrypted"] if snapshot.is_encrypted else []
     details += ["taken after the cluster had lost its data"] if snapshot.is_after_loss else []
+    details += ["of an unknown cluster, as its peer URL is a loopback address"] if snapshot.may_be_foreign else []
     return f"  {snapshot.source} ({', '.join(details)})"

@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
+import json
 import math
 import os
 import posixpath
 import re
 import shlex
 import time
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor, wait
 from contextlib import suppress
 from dataclasses import dataclass, replace
@@ -16,14 +17,17 @@ from fnmatch import fnmatchcase
 from functools import cache
 from pathlib import Path
 
-from requorum.common.parsing.backup_names import MANIFEST, SNAPSHOT
+from requorum.common.fetched import RUNS, add_encrypted_suffix, find_directories
+from requorum.common.parsing.backup_names import MANIFEST, NEWEST_COPY, SNAPSHOT
 from requorum.common.parsing.location import S3Url
+from requorum.common.parsing.urls import host_of
 from requorum.common.shell import call, shell_script
 from requorum.common.threads import start_daemon
 from requorum.etcd.snapshot import UPLOAD_PREFIX
 from requorum.etcd.storage.descent import State
 from requorum.etcd.storage.errors import DataError
 from requorum.inventory import Inventory
+from requorum.inventory.this_machine import is_loopback
 from requorum.offline.backups.catalog import backups_location, open_backups
 from requorum.offline.backups.file_types import BLOCK, CHECKSUM_BYTES, DATABASE, FORMATS, MAGIC_BYTES, format_of
 from requorum.offline.backups.format import DEFAULT_DIRECTORY, Backup, list_backups
@@ -88,7 +92,7 @@ def search_backups(inventory: Inventory, remotes: Iterable[Remote], runs: Path) 
         searches = [
             *(pool.submit(search_host, remote, directory) for remote in hosts),
             pool.submit(search_control_node, local, inventory.cluster),
-            pool.submit(search_runs, runs),
+            pool.submit(search_runs, runs, local / RUNS / inventory.cluster),
         ]
     return [snapshot for search in searches for snapshot in search.result()]
 
@@ -127,14 +131,56 @@ def find_skipped(directory: str, only: str, remote: Remote | None = None) -> lis
     return sorted(path for path, is_readable in files.items() if not is_readable or _is_named_like_snapshot(path, only))
 
 
-def search_runs(runs: Path) -> list[FoundSnapshot]:
-    """Return the `backup/` of each run that has a snapshot or a member's data, as a restore would read it."""
-    deadline, snapshots = time.monotonic() + READ_SECONDS, []
-    for run in reversed(_children(runs)):
-        if read := _read_all(_identify(newest_candidates(_archives_of(run))), None, deadline):
-            newest = max(read, key=lambda snapshot: (snapshot.revision or 0, snapshot.has_checksum))
-            snapshots.append(replace(newest, source=str(run / "backup")))
-    return snapshots
+def search_runs(*parents: Path) -> list[FoundSnapshot]:
+    """Return the copies of each run that has fetched a snapshot or a member's data, as a restore would read them.
+
+    Each of `parents` contains the directories of runs, or those of their copies. Either may have outlived the other.
+    """
+    directories = set()
+    for parent in parents:
+        for child in _children(parent):
+            directories.update([child.absolute()] if parent.parent.name == RUNS else find_directories(child))
+    deadline = time.monotonic() + READ_SECONDS
+    newest_first = sorted(directories, reverse=True)
+    snapshots = [_read_newest_copy(path, deadline) or _recall_newest_copy(path) for path in newest_first]
+    return list(filter(None, snapshots))
+
+
+def list_archives(directories: Sequence[Path]) -> list[Path]:
+    """Return the archives with v3 data among a run's copies. One that is also there unencrypted is listed once."""
+    archives = [path for directory in directories for path in _children(directory) if is_archive(path)]
+    twins = {add_encrypted_suffix(path).name for path in archives}
+    return sorted(path for path in archives if path.name not in twins)
+
+
+def record_newest_copy(directory: Path, to: Path) -> None:
+    """Write what a search would find among a run's copies into the directory of the encrypted ones. Raises OSError."""
+    newest = _read_newest_copy(directory, time.monotonic() + READ_SECONDS)
+    if newest is None or (to / NEWEST_COPY).exists():  # An interrupted attempt may have seen more of them.
+        return
+    fields = {name: getattr(newest, name) for name in ("size", "has_checksum", "revision", "consistent_index")}
+    fields |= {"member_ids": sorted(newest.member_ids), "modified_at": time.time() - newest.age}
+    (to / NEWEST_COPY).write_text(json.dumps(fields), encoding="ascii")
+
+
+def _read_newest_copy(directory: Path, deadline: float) -> FoundSnapshot | None:
+    read = _read_all(_identify(newest_candidates(list_archives([directory]))), None, deadline)
+    if not read:
+        return None
+    newest = max(read, key=lambda snapshot: (snapshot.revision or 0, snapshot.has_checksum))
+    return replace(newest, source=str(directory), may_be_foreign=False)
+
+
+def _recall_newest_copy(directory: Path) -> FoundSnapshot | None:
+    if not list_archives([directory]):
+        return None
+    try:
+        fields = json.loads((directory / NEWEST_COPY).read_bytes())
+        age = time.time() - fields.pop("modified_at")
+        member_ids = frozenset(fields.pop("member_ids"))
+        return FoundSnapshot(str(directory), age, member_ids=member_ids, is_encrypted=True, **fields)
+    except (OSError, ValueError, TypeError, KeyError, AttributeError):
+        return None
 
 
 def describe_backup(backup: Backup) -> FoundSnapshot:
@@ -169,18 +215,14 @@ def _children(directory: Path) -> list[Path]:
     return []
 
 
-def _archives_of(run: Path) -> list[Path]:
-    return list(filter(is_archive, _children(run / "backup")))
-
-
 def _walk(directory: Path, depth: int, deadline: float) -> Iterator[Path]:
     """Yield the files below a directory, except those of Requorum's backups and runs, which are listed as a whole."""
     for path in _children(directory) if depth and time.monotonic() < deadline else ():
-        if any(fnmatchcase(path.name, pattern) for pattern in IGNORED):
+        if path.name == RUNS or any(fnmatchcase(path.name, pattern) for pattern in IGNORED):
             continue
         if os.path.isfile(path):
             yield path
-        elif not (os.path.islink(path) or os.path.exists(path / MANIFEST) or _archives_of(path)):
+        elif not (os.path.islink(path) or os.path.exists(path / MANIFEST) or list_archives(find_directories(path))):
             yield from _walk(path, depth - 1, deadline)
 
 
@@ -228,10 +270,13 @@ def _with_summary(snapshot: FoundSnapshot, state: State, size: int) -> FoundSnap
     db = state.db
     if size < db.size or size % BLOCK not in (0, CHECKSUM_BYTES):
         raise DataError("the database is truncated")
+    addresses = [host_of(url) for member in db.members for url in member.peer_urls]
+    has_common_ids = bool(addresses) and all(map(is_loopback, addresses))
     return replace(
         snapshot,
         revision=db.revision,
         member_ids=frozenset(state.member_ids),
+        may_be_foreign=has_common_ids and not snapshot.cluster_id,
         state=state,
         has_checksum=bool(size % BLOCK),
         consistent_index=db.consistent_index or 0,

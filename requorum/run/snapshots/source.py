@@ -6,31 +6,54 @@ import difflib
 import re
 import shlex
 from collections.abc import Mapping, Sequence
-from contextlib import ExitStack
+from contextlib import ExitStack, suppress
 from dataclasses import replace
 from functools import cached_property
 from pathlib import Path, PurePosixPath
 
+from requorum.common import invocation
+from requorum.common.fetched import RUNS, find_directories, locate
 from requorum.common.parsing.backup_names import ENCRYPTED, MANIFEST, SNAPSHOT
 from requorum.common.parsing.location import S3Url, is_url, parse_location
 from requorum.common.parsing.utf8 import printable
 from requorum.common.problems import Problem
+from requorum.common.request import identity_arguments
+from requorum.common.text import name_some
 from requorum.common.threads import start_daemon
+from requorum.common.wording import command, lines
 from requorum.etcd.snapshot import UPLOAD_PREFIX, Snapshot
 from requorum.offline.backups.catalog import open_backups, open_folder
 from requorum.offline.backups.format import Backup, BackupError, LocalFolder, read_backup
 from requorum.offline.backups.plain_copy import AGE_MAGIC, copy_from_backup, copy_plain, load_backup, reading
-from requorum.offline.backups.snapshot_file import ANOTHER_COPY, SOURCES, SnapshotError, damaged, read_file, unreadable
+from requorum.offline.backups.snapshot_file import (
+    ANOTHER_COPY,
+    SOURCES,
+    SnapshotError,
+    as_clause,
+    damaged,
+    read_file,
+    unreadable,
+)
 from requorum.offline.backups.unpack import is_archive, read_any, read_archive, read_newest
+from requorum.offline.salvage.advice import find_unused_output
 from requorum.remote import LocalDiskFullError, Remote, RemoteError, harmless, temp_directory
+from requorum.remote.client import BULK_BYTES
 from requorum.remote.watch import STALL_SECONDS, watch_read
 from requorum.run.snapshots.found import FoundSnapshot, find_rival, list_snapshots, offer_both
-from requorum.run.snapshots.search import describe_backup, find_skipped, search_control_node, search_host, search_runs
+from requorum.run.snapshots.search import (
+    describe_backup,
+    find_skipped,
+    list_archives,
+    search_control_node,
+    search_host,
+    search_runs,
+)
 
 _IN_DIRECTORY = ("snapshot.db", "member/snap/db")
 """Where the data is in a directory that a recovery or an operator has saved."""
 _SNAPSHOT_NAMES = (SNAPSHOT, SNAPSHOT + ENCRYPTED)
 _MAX_LISTED = 10
+_WAL_SECONDS = 3600
 
 Outcome = tuple[Snapshot | None, tuple[Problem, ...]]
 
@@ -90,11 +113,39 @@ class SnapshotSource:
                 snapshot = self._from_host(host, path)
             else:
                 snapshot = self._from_control_node()
+                self._compare_with_wal(snapshot, Path(snapshot.label))
             on_error.pop_all()
         return snapshot
 
+    def _compare_with_wal(self, snapshot: Snapshot, files: Path, host: str = "") -> None:
+        """Raise SnapshotError if a member's database contradicts the WAL that is in `files`, or beside them."""
+        if snapshot.has_checksum:
+            return
+        from requorum.offline.salvage.inputs import open_inputs  # slow to import
+        from requorum.offline.salvage.inspection.member import find_database_damage, map_wal
+
+        damage = ""
+        # Files that `inspect` cannot open, such as those of a running etcd, say nothing against the database.
+        with suppress(SnapshotError), reading(snapshot.label), ExitStack() as opened:
+            sources = opened.enter_context(open_inputs([files], self._identities))
+            if len(sources) == 1 and sources[0].wal_dir:  # Otherwise no WAL is known to belong to this database.
+                damage = find_database_damage(Path(snapshot.local_path), map_wal(sources[0], opened))
+        if not damage:
+            return
+        output = str(find_unused_output())
+        given = "member" if host else self._text
+        salvage = ["salvage", given, "-o", output, *identity_arguments(self._identities)]
+        remedy = lines(
+            f"Copy its `member` directory from {host} to the control node." if host else "",
+            "To make a snapshot with the values in its WAL, and to restore that, run:",
+            command(invocation.subcommand(invocation.join(salvage))),
+            command(invocation.command("recovery", restore=output)),
+        )
+        raise damaged(snapshot.label, as_clause(damage), remedy)
+
     def _from_control_node(self) -> Snapshot:
-        path = Path(self._text)
+        given = Path(self._text)
+        path = locate(given)
         try:
             if not path.exists():
                 raise self._not_found()
@@ -102,7 +153,7 @@ class SnapshotSource:
                 path = path.parent
             is_backup, archives = path.is_dir() and (path / MANIFEST).exists(), []
             if path.is_dir() and not is_backup:
-                archives = _archives_in(path)
+                archives = list_archives(find_directories(given) or [path])
                 path = archives[0] if archives else self._snapshot_in(path)
             elif not (is_backup or path.is_file()):
                 summary = f"{path} is not a regular file. A snapshot is read more than once, so it cannot be a pipe."
@@ -114,10 +165,21 @@ class SnapshotSource:
         if is_backup:
             return self._from_backup(load_backup(LocalFolder(path)))
         if archives:
-            return read_newest(archives, self._temporary)
+            return read_newest(archives, self._read_archive)
         if is_archive(path):
-            return read_archive(path, self._temporary)
+            return self._read_archive(path)
         return self._read_file(path, str(path))
+
+    def _read_archive(self, path: Path) -> Snapshot:
+        """Read one of a run's archives, which may be encrypted."""
+        if not path.name.endswith(ENCRYPTED):
+            return read_archive(path, self._temporary)
+        plain = self._plain.with_name(path.name.removesuffix(ENCRYPTED))
+        copy_plain(LocalFolder(path.parent), path.name, plain, self._identities)
+        snapshot = read_archive(plain, self._temporary, str(path))
+        if not plain.samefile(snapshot.local_path):
+            plain.unlink()
+        return snapshot
 
     def _read_file(self, path: Path, label: str) -> Snapshot:
         """Read a file that may be encrypted or packed."""
@@ -171,9 +233,12 @@ class SnapshotSource:
     def _snapshot_in(self, directory: Path) -> Path:
         """Return the data in a directory that is not a backup. Raises SnapshotError, which lists what could be meant."""
         for name in _IN_DIRECTORY:
-            if (directory / name).is_file():
-                return directory / name
-        snapshots = [*search_control_node(directory, self._cluster), *search_runs(directory)]
+            if (file := locate(directory / name)).is_file():
+                return file
+        snapshots = [
+            *search_control_node(directory, self._cluster),
+            *search_runs(directory, directory / RUNS / self._cluster),
+        ]
         # Requorum adds to its own directories of backups and runs, so one of those must be named even if it is alone.
         if len(snapshots) == 1 and Path(snapshots[0].source).is_file():
             _require_none_skipped(str(directory), snapshots[0].source)
@@ -215,6 +280,7 @@ class SnapshotSource:
             copy.parent.mkdir()
             script = watch_read("Fetch the snapshot", size, f"cat {shlex.quote(path)}")
             remote.fetch(script, copy, seconds=STALL_SECONDS, size=size)
+            wal = _fetch_wal_beside(remote, PurePosixPath(path), self._temporary)
         except LocalDiskFullError:
             raise
         except RemoteError as error:
@@ -223,6 +289,7 @@ class SnapshotSource:
             raise SnapshotError(Problem("snapshot-unreadable", host, summary, remedy)) from None
         snapshot = self._read_file(copy, f"{host}:{path}")
         snapshot = replace(snapshot, modified_at=modified, origin_host=host)
+        self._compare_with_wal(snapshot, wal or copy, host)
         if not copy.samefile(snapshot.local_path):  # it was packed
             copy.unlink()
             return snapshot
@@ -237,6 +304,19 @@ class SnapshotSource:
             remedy = f"Copy it on this host, and restore the copy:\ncp -p {shlex.quote(path)} {shlex.quote(str(kept))}"
             raise SnapshotError(Problem("snapshot-temporary", host, summary, remedy))
         return replace(snapshot, origin_path=path)
+
+
+def _fetch_wal_beside(remote: Remote, database: PurePosixPath, directory: Path) -> Path | None:
+    """Return a local archive of the WAL that belongs to a member's database; None if there is none. Raises RemoteError."""
+    if not database.match("snap/db"):
+        return None
+    archive = directory / "wal.tar.gz"
+    script = f"""#: send the WAL beside a database
+cd {shlex.quote(str(database.parents[1]))} || exit 1
+set -- wal/*.wal
+[ ! -f "$1" ] || tar -hSczf - "$@" || [ $? = 1 ]"""  # tar exits with 1 if etcd has appended meanwhile.
+    remote.fetch(script, archive, seconds=_WAL_SECONDS, size=BULK_BYTES)
+    return archive if archive.stat().st_size else None
 
 
 def _no_single_snapshot(directory: str, host: str, snapshots: Sequence[FoundSnapshot]) -> SnapshotError:
@@ -260,8 +340,7 @@ def _require_none_skipped(directory: str, only: str, remote: Remote | None = Non
     """Raise SnapshotError if the only snapshot that was recognized in a directory may not be the newest."""
     if skipped := find_skipped(directory, only, remote):
         host, source = (remote.name, f"{remote.name}:{only}") if remote else ("", only)
-        names = ", ".join(map(printable, skipped[:_MAX_LISTED]))
-        names += f" and {len(skipped) - _MAX_LISTED} more" if len(skipped) > _MAX_LISTED else ""
+        names = name_some(list(map(printable, skipped)), _MAX_LISTED)
         summary = f"Files in {directory} that may be newer snapshots are damaged, empty or unreadable: {names}."
         remedy = (
             f"Check those files. To restore the one snapshot that was found, name it:\n--restore {shlex.quote(source)}"
@@ -275,12 +354,6 @@ def _is_backup(directory: Path) -> bool:
     except BackupError:
         return False
     return True
-
-
-def _archives_in(directory: Path) -> list[Path]:
-    """Return the archives with v3 data in a run's directory, or in its `backup` directory."""
-    inner = directory / "backup"
-    return sorted(filter(is_archive, (inner if inner.is_dir() else directory).iterdir()))
 
 
 def _locate(remote: Remote, path: str) -> tuple[int, float, str]:

@@ -92,7 +92,7 @@ class Space(NamedTuple):
 
 
 class BaseUndelete(Description[SomeRun_co]):
-    """The only procedure of a run that is given `--undelete` or `--undelete-namespace`."""
+    """The only procedure of a run that is given `--undelete`, `--undelete-key` or `--undelete-namespace`."""
 
     terms = REPAIR
     survivor = ""
@@ -183,17 +183,18 @@ class BaseUndelete(Description[SomeRun_co]):
         request, work = self._request, self._work
         now = self._old_keys.read_live(member, values=self._old_keys.may_have_objects)
         prefixes = tuple(map(os.fsencode, request.prefixes))
+        exact_keys = tuple(map(os.fsencode, request.keys))
         keys: list[bytes] = []
-        problems: list[Problem] = []
+        problems = [self._no_match(f"no key {quote_key(key)}") for key in exact_keys if key not in old]
         for name in request.namespaces:
             before, present = ({key: pair.value for key, pair in side.items()} for side in (old, now))
-            chosen = select_namespace(name, before, present, prefixes)
+            chosen = select_namespace(name, before, present, prefixes, exact_keys)
             keys += chosen.keys
             work.outcomes.update(chosen.left_out)
             work.warnings += (f"{warning.summary} {warning.remedy}" for warning in chosen.warnings)
             problems += chosen.refusals or ([] if chosen.keys else [self._no_match(f"no namespace {name}")])
         in_namespaces = {*keys, *work.outcomes}
-        prefixed: set[bytes] = set()
+        prefixed = old.keys() & exact_keys
         for prefix in prefixes:
             prefixed.update(matches := [key for key in old if key.startswith(prefix)])
             problems += [] if matches else [self._no_match(f"no key with the prefix {quote_key(prefix)}")]
@@ -259,7 +260,7 @@ class BaseUndelete(Description[SomeRun_co]):
             )
             remedy = (
                 "Stop the client that deletes them, and run the same command again. Kubernetes deletes an object whose owner is "
-                "missing, or whose deletion had begun in the old data. Then add the owner's key with `--undelete`, or "
+                "missing, or whose deletion had begun in the old data. Then add the owner's key with `--undelete-key`, or "
                 "choose an earlier revision."
             )
             remedy = "\n".join(filter(None, (remedy, self._work.pause.risk, *self._describe_list())))
@@ -280,7 +281,7 @@ class BaseUndelete(Description[SomeRun_co]):
             problems = self._wait_for_collector()
             seconds = _COLLECTOR_SECONDS if work.pause.hosts or work.pause.risk else _WATCH_SECONDS
             time.sleep(seconds + (_ELECTION_SECONDS if problems is None else 0))
-            prefixes = tuple(map(os.fsencode, self._request.prefixes))
+            prefixes = tuple(map(os.fsencode, (*self._request.prefixes, *self._request.keys)))
             review_keys(self._client(host), work.missing, work.outcomes, prefixes)
         self._save_list()
         return problems or []

@@ -31,7 +31,10 @@ class OldKeys(ABC):
         self._remotes = remotes
         self._cleanup = ExitStack()
         self._prefixes = tuple(map(os.fsencode, request.prefixes))
-        self._ranges = dict.fromkeys((*self._prefixes, *(ROOTS if request.namespaces else ())))
+        self._exact_keys = frozenset(map(os.fsencode, request.keys))
+        self._ranges = dict.fromkeys(
+            (*self._prefixes, *sorted(self._exact_keys), *(ROOTS if request.namespaces else ()))
+        )
         self._backup = self._open(request.backup) if request.backup else None
         self._needs_replay = False
         self._keys: Keys | None = None
@@ -78,8 +81,10 @@ class OldKeys(ABC):
         """Return the keys that a replay of the WAL leads to, or None if that replay comes later."""
 
     def _wanted(self, pairs: Iterable[Pair]) -> Keys:
-        names = self._request.namespaces
-        return {pair.key: pair for pair in pairs if pair.key.startswith(self._prefixes) or is_needed(pair.key, names)}
+        return {pair.key: pair for pair in pairs if self._is_wanted(pair.key)}
+
+    def _is_wanted(self, key: bytes) -> bool:
+        return key.startswith(self._prefixes) or key in self._exact_keys or is_needed(key, self._request.namespaces)
 
     def _open(self, location: str) -> SnapshotSource:
         inventory = self._inventory

@@ -12,7 +12,8 @@ from contextlib import contextmanager
 from typing import NamedTuple
 
 from requorum.common.wording import lines
-from requorum.etcd.api.client import Creation, EtcdClient, Pair
+from requorum.etcd.api.client import MOST_LEASES, Creation, EtcdClient, Pair, parse_shortest_lease
+from requorum.etcd.api.responses import Status
 from requorum.remote.transactions import (
     HIDDEN_ERROR,
     KNOWN_ERRORS,
@@ -24,7 +25,9 @@ from requorum.remote.transactions import (
     parse_pairs,
     read_failure,
 )
+from requorum.run.change import ChangeFailedError
 from requorum.statefulset.access.etcdctl import Etcdctl, EtcdctlError
+from requorum.statefulset.access.kubectl import last_error, run_in_member
 from requorum.statefulset.access.shell import Exchange, PodShell
 from requorum.statefulset.facts.objects import OWNER_LABEL
 
@@ -76,11 +79,21 @@ class PodClient(EtcdClient):
         wanted = set(leases) - {0}
         if not wanted:
             return set()
+        return wanted - {int(lease, 16) for lease in self._list_leases()}
+
+    def read_shortest_lease(self) -> float | None:
+        leases = self._list_leases()
+        if len(leases) > MOST_LEASES:
+            return None
+        answers = [self._etcdctl.run("lease", "timetolive", "--", lease) for lease in leases]
+        return parse_shortest_lease("".join(answers))
+
+    def _list_leases(self) -> list[str]:
         heading, _, rest = self._etcdctl.run("lease", "list", seconds=SECONDS).partition("\n")
         listed = re.findall(r"^[-0-9a-f]{16,17}$", rest, re.MULTILINE)
         if heading != f"found {len(listed)} leases":  # kubectl can drop the end of the output.
             raise read_failure(self._member, "a list of leases", "an incomplete list")
-        return wanted - {int(lease, 16) for lease in listed}
+        return listed
 
     def create(self, batches: Sequence[Sequence[Pair]]) -> Creation:
         with self._connect("simple") as exchange:
@@ -95,8 +108,28 @@ class PodClient(EtcdClient):
     def compact(self, seconds: int) -> None:
         self._compact_to(self._etcdctl.revision(), seconds)
 
-    def defragment(self, seconds: int) -> None:
+    def status(self) -> Status:
+        return self._etcdctl.status()
+
+    def move_leader(self, successor: int) -> None:
+        words = ("move-leader", f"{successor:x}")
+        try:
+            self._etcdctl.run(*words, seconds=20)
+        except EtcdctlError:
+            # Some releases of etcdctl fail in this command if a variable has the login. Their etcd does not ask for one.
+            self._etcdctl.run_without_login(*words, seconds=20)
+
+    def wait_for_compaction(self, seconds: int) -> None:
         self._compact_to(1, seconds)
+
+    def remove_defragmented_file(self) -> None:
+        # The images of the releases that need this all have `rm`.
+        path = f"{self._etcdctl.settings.data_dir}/member/snap/db.tmp"
+        result = run_in_member(self._etcdctl.kubectl, self._etcdctl.pod, "rm", "-f", "--", path)
+        if result.exit != 0:
+            raise ChangeFailedError(f"A leftover db.tmp could not be ruled out: {last_error(result.stderr)}")
+
+    def defragment(self, seconds: int) -> None:
         self._etcdctl.run("defrag", seconds=seconds)
 
     def _compact_to(self, revision: int, seconds: int) -> None:

@@ -9,6 +9,7 @@ import time
 from contextlib import suppress
 from typing import IO, cast
 
+from requorum.common.waiting import wait_out
 from requorum.remote.result import as_text
 
 IDLE_SECONDS = 30
@@ -31,12 +32,8 @@ class Connection:
 
     def await_errors(self) -> bool:
         """Return whether a finished script's errors have all arrived. They travel apart from its output."""
-        deadline = time.monotonic() + _ERRORS_SECONDS
-        while f"{self.marker}\n" not in self.read_errors():
-            if time.monotonic() > deadline:
-                return False
-            time.sleep(_ERRORS_POLL_SECONDS)
-        return True
+        end = f"{self.marker}\n"
+        return not wait_out(lambda: end not in self.read_errors(), _ERRORS_SECONDS, _ERRORS_POLL_SECONDS)
 
     def read_errors(self) -> str:
         """Return the end of the errors that have not been taken."""

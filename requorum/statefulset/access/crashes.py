@@ -1,8 +1,9 @@
-"""End the wait for a member whose container keeps failing in the same way."""
+"""End the wait for a member whose container keeps failing in the same way, or is never started."""
 
 from __future__ import annotations
 
 import re
+import time
 from collections.abc import Iterator
 from dataclasses import dataclass
 
@@ -15,6 +16,11 @@ from requorum.statefulset.facts.objects import Pod
 _FAILURES = 3
 _SILENT_FAILURES = 5
 """A script that prints nothing may be waiting for DNS. The kubelet takes over a minute for this many starts."""
+_SLOW_SECONDS = 15
+"""A pod's events are read once it has waited this long for its container."""
+_IDLE_SECONDS = 60
+_NEVER_STARTS = ("CreateContainerConfigError", "InvalidImageName", "ErrImageNeverPull")
+"""The states that only a correction ends. A pull, a mount and the search for a node may succeed later."""
 _AWAITS_DNS = re.compile(
     r"no such host|lookup \S+( on |:)|(to|not|n't) resolve|bad address|NXDOMAIN|Name or service not known|unknown host"
     r"|failure in name resolution|Headless service domain",
@@ -40,6 +46,7 @@ class CrashWatch:
     def __init__(self, kubectl: Kubectl) -> None:
         self._kubectl = kubectl.unrecorded
         self._exits: dict[tuple[str, str], dict[str, _Exit]] = {}
+        self._waiting_since: dict[tuple[str, str], float] = {}
 
     def explain(self, pod: Pod | None) -> str:
         """Return why a member's container does not run. Raises LastingError if waiting for it is pointless."""
@@ -50,7 +57,26 @@ class CrashWatch:
                 self._require_hope(view, exits)
                 summary = f"Its container {view.container['name']} has ended with {exits[-1].outcome}."
                 return lines(summary, *map(command, exits[-1].errors))
-        return f"Its container does not run. {pod.holdup}".strip()
+        return self._explain_wait(pod)
+
+    def _explain_wait(self, pod: Pod) -> str:
+        summary = f"Its container does not run. {pod.holdup}".strip()
+        now = time.monotonic()
+        waited = now - self._waiting_since.setdefault((pod.uid, pod.holdup.reason), now)
+        if pod.is_running or waited < _SLOW_SECONDS:
+            return summary
+        summary = lines(summary, self._kubectl.read_warning(pod))
+        # A kubelet reports a state for the containers as soon as it has accepted their pod.
+        is_ignored = bool(pod.node) and not pod.holdup.reason and not pod.status.get("containerStatuses")
+        if is_ignored:
+            summary = lines(summary, f"The kubelet on {pod.node} has not taken up the pod, and the cause is not known.")
+        if waited < _IDLE_SECONDS or not (is_ignored or pod.holdup.reason in _NEVER_STARTS):
+            return summary
+        advice = lines(
+            "Correct that, and run the same command again. For all of the pod's events, run:",
+            self._kubectl.target.command("describe", "pod", pod.name),
+        )
+        raise LastingError(pod.name, expected="the member starts", found=summary, advice=advice)
 
     def _observe(self, pod: Pod) -> list[_Exit]:
         exits = self._exits.setdefault((pod.uid, pod.container["name"]), {})
@@ -60,7 +86,7 @@ class CrashWatch:
             log = self._kubectl.read_log(pod)
             # The kubelet answers with this text, and with success, if it has just removed that container.
             if log.is_success and not log.text.startswith("unable to retrieve container logs"):
-                logged = parse_container_log(log.text)
+                logged = parse_container_log(log.text, pod.literal_variables)
                 errors = logged.exit_errors
                 if ending.get("reason") in ("StartError", "ContainerCannotRun"):
                     errors = (ending.get("message", ""),)

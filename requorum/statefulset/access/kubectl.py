@@ -8,7 +8,7 @@ import shlex
 import subprocess
 import threading
 import time
-from collections.abc import Callable, Collection, Sequence
+from collections.abc import Collection, Sequence
 from contextlib import suppress
 from copy import copy
 from http import HTTPStatus
@@ -33,7 +33,6 @@ from requorum.statefulset.facts.settings import Json
 
 LOG_LINES = 300
 TIMED_OUT = 124
-_POLL_SECONDS = 0.2
 _FIRST_MINOR_WITH_ORDINALS = 27
 _URL_QUERY = re.compile(r'("(?:https?|wss?)://[^"\s?]+)\?[^"\s]*')
 _REFUSALS = (HTTPStatus.BAD_REQUEST, HTTPStatus.FORBIDDEN, HTTPStatus.UNPROCESSABLE_ENTITY)
@@ -207,7 +206,7 @@ class Kubectl:
     def pods(self, names: Sequence[str] | None = None) -> dict[str, Pod]:
         """Return the pods with some names, by default the members'. A selector would miss a fenced pod."""
         if names is None:
-            workload = Workload(self.request("GET", self._statefulset), self.target)
+            workload = self.workload()
             record = parse_marker(workload) or workload.fence
             names = sorted({*workload.pods_in_range, *workload.pod_names(record.size if record else 0)})
         return {name: pod for name, pod in read_each(names, self.pod).items() if pod}
@@ -310,6 +309,12 @@ class Kubectl:
         return response
 
 
+def run_in_member(kubectl: Kubectl, pod: Pod, *command: str, purpose: str = "") -> Result:
+    """Run a command in etcd's container. The journal has the `purpose`, if there is one, in place of the command."""
+    shown = f"kubectl exec {pod.name}: {purpose}" if purpose else ""
+    return kubectl.attempt(["exec", pod.name, "-c", pod.container["name"], "--", *command], host=pod.name, shown=shown)
+
+
 def _redact_errors(stderr: str) -> str:
     """The query of a URL looks like a setting, and would be redacted together with the reason that follows it."""
     return recorded_errors(_URL_QUERY.sub(r"\1", stderr))
@@ -320,13 +325,3 @@ def last_error(stderr: str) -> str:
     messages = readable_log(_redact_errors(stderr)).splitlines()
     telling = [line for line in messages if line.strip() and not line.startswith("command terminated with exit")]
     return "\n".join(line[:600] for line in (telling or messages)[-2:])
-
-
-def wait_out(find_obstacle: Callable[[], str], seconds: float) -> str:
-    """Call a function until it returns no obstacle or the time is up. Return the last obstacle."""
-    deadline = time.monotonic() + seconds
-    interval = _POLL_SECONDS
-    while (obstacle := find_obstacle()) and time.monotonic() < deadline:
-        time.sleep(interval)
-        interval = min(1.0, interval * 1.1)
-    return obstacle

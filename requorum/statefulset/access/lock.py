@@ -13,9 +13,10 @@ from dataclasses import dataclass, replace
 
 from requorum.audit.journal.file import utc_now
 from requorum.common.threads import start_daemon
+from requorum.common.waiting import wait_out
 from requorum.remote import RemoteError
 from requorum.remote.control_lock import LockedError
-from requorum.statefulset.access.kubectl import Kubectl, RepeatFailedError, wait_out
+from requorum.statefulset.access.kubectl import Kubectl, RepeatFailedError
 from requorum.statefulset.facts.marker import MARKER
 from requorum.statefulset.facts.objects import Workload
 from requorum.statefulset.facts.settings import Json

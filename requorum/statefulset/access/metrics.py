@@ -16,7 +16,7 @@ from requorum.common.parsing.urls import THIS_MACHINE
 from requorum.etcd.api.metrics import Durations, Metrics, parse_metrics
 from requorum.etcd.config.values import split_urls
 from requorum.run.performance.facts import METRICS_SECONDS
-from requorum.statefulset.access.kubectl import Kubectl
+from requorum.statefulset.access.kubectl import Kubectl, run_in_member
 from requorum.statefulset.access.resources import parse_quantity
 from requorum.statefulset.access.shell import load_script
 from requorum.statefulset.facts.objects import Pod
@@ -66,9 +66,7 @@ class MetricsReader:
             url = re.sub(r"(?<=//)(0\.0\.0\.0|\[::\])", "127.0.0.1", self._find_url())
         identity = [settings.get("cert-file"), settings.get("key-file")] if settings.get("trusted-ca-file") else []
         script = ["bash", "-c", load_script("metrics.sh"), "requorum", url, str(METRICS_SECONDS), *identity]
-        words = ["exec", self._pod.name, "-c", self._pod.container["name"], "--", *script]
-        shown = f"kubectl exec {self._pod.name}: read etcd's metrics"
-        return parse_metrics(self._kubectl.attempt(words, host=self._pod.name, shown=shown).stdout)
+        return parse_metrics(run_in_member(self._kubectl, self._pod, *script, purpose="read etcd's metrics").stdout)
 
     def _read_log(self) -> Metrics | None:
         # A node's clock may be behind. Lines from before the first reading do no harm, because it is subtracted.

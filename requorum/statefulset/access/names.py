@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import re
 
+from requorum.common.waiting import wait_out
 from requorum.remote import RemoteError
-from requorum.statefulset.access.kubectl import wait_out
 from requorum.statefulset.access.pods import TemporaryPods
 from requorum.statefulset.access.shell import PodShell
 from requorum.statefulset.facts.survey import Survey

@@ -13,7 +13,7 @@ from requorum.etcd.config.model import variable_of
 from requorum.etcd.config.start_log import parse_last_start
 from requorum.etcd.storage.backend import DbMember
 from requorum.remote import RemoteError
-from requorum.statefulset.access.kubectl import Kubectl
+from requorum.statefulset.access.kubectl import Kubectl, run_in_member
 from requorum.statefulset.access.pods import TemporaryPods
 from requorum.statefulset.access.shell import load_script
 from requorum.statefulset.facts.launch import (
@@ -117,19 +117,8 @@ class Observer:
                 self._add(pod, read_process(inside))
 
     def _run_in_member(self, pod: Pod, *arguments: str) -> list[str]:
-        words = [
-            "exec",
-            pod.name,
-            "-c",
-            pod.container["name"],
-            "--",
-            "sh",
-            "-c",
-            load_script("settings.sh"),
-            "requorum",
-        ]
-        shown = f"kubectl exec {pod.name}: read etcd's settings"
-        return self._kubectl.attempt([*words, *arguments], host=pod.name, shown=shown).stdout.split("\n")
+        script = ["sh", "-c", load_script("settings.sh"), "requorum", *arguments]
+        return run_in_member(self._kubectl, pod, *script, purpose="read etcd's settings").stdout.split("\n")
 
     def _add(self, pod: Pod, seen: PodObservation) -> None:
         values = seen.values

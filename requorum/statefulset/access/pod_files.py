@@ -2,14 +2,21 @@
 
 from __future__ import annotations
 
+import posixpath
+import shlex
 import time
 from collections.abc import Mapping
+from contextlib import suppress
 from dataclasses import dataclass, replace
+from pathlib import Path
 
 from requorum.common.threads import read_each
-from requorum.etcd.tls.clocks import ClockOffset
+from requorum.etcd.tls.clients import describe_expired_clients
+from requorum.etcd.tls.clocks import Clock, ClockOffset
+from requorum.etcd.tls.pem import certificates_of
+from requorum.inventory import EtcdAuth
 from requorum.remote import RemoteError, Result
-from requorum.statefulset.access.kubectl import Kubectl, last_error
+from requorum.statefulset.access.kubectl import Kubectl, last_error, run_in_member
 from requorum.statefulset.access.shell import PodShell, load_script
 from requorum.statefulset.access.surveyor import Surveyor
 from requorum.statefulset.facts.certificates import PodCertificates, list_certificate_files, parse_certificates
@@ -17,6 +24,7 @@ from requorum.statefulset.facts.objects import Pod
 from requorum.statefulset.facts.obstacles import is_shell_missing
 from requorum.statefulset.facts.survey import Replica, Survey
 
+_CERTIFICATE_ENDINGS = ("crt", "pem", "cert", "cer")
 _NOT_FOUND = 127
 """A shell's exit code for a missing program."""
 _NEEDS_POD = (
@@ -39,7 +47,7 @@ class MemberContainer:
     def run(self, script: str, *, seconds: float, clients_data: bool) -> Result:
         # Debian's sh may lack pipefail, which BusyBox has. The journal never gets the output.
         in_best_shell = 'exec "$(command -v bash || echo sh)" -c "$1"'
-        return _run_in_member(self.kubectl, self.pod, "read the member's files", in_best_shell, script)
+        return _run_script(self.kubectl, self.pod, "read the member's files", in_best_shell, script)
 
 
 def survey_certificates(surveyor: Surveyor, survey: Survey) -> dict[str, PodCertificates]:
@@ -71,13 +79,13 @@ def _compare_clock(seconds: float, asked_at: float) -> ClockOffset:
 
 def has_deleted_database(kubectl: Kubectl, pod: Pod) -> bool:
     """Return whether a running etcd is known to use a database that was deleted. That takes a shell."""
-    links = _run_in_member(kubectl, pod, "list the open files", "ls -l /proc/[0-9]*/fd; echo end").stdout
+    links = _run_script(kubectl, pod, "list the open files", "ls -l /proc/[0-9]*/fd; echo end").stdout
     return links.endswith("end\n") and "/member/snap/db (deleted)" in links and "/member/snap/db\n" not in links
 
 
 def search_claim(kubectl: Kubectl, pod: Pod, *arguments: str) -> list[str]:
     """Return the output of `nearby.sh` in a member's container. It is empty without a shell."""
-    result = _run_in_member(kubectl, pod, "search the claim", load_script("nearby.sh"), *arguments)
+    result = _run_script(kubectl, pod, "search the claim", load_script("nearby.sh"), *arguments)
     return result.stdout.splitlines() if result.exit == 0 else []
 
 
@@ -85,7 +93,7 @@ def read_clock(kubectl: Kubectl, pod: Pod | PodShell) -> ClockOffset | None:
     """Return the clock in a member's pod or one of Requorum's; None if it is unknown. Raises RemoteError."""
     asked_at = time.time()
     if isinstance(pod, Pod):
-        answer = _run_in_member(kubectl, pod, "read the clock", "date +%s").stdout.strip()
+        answer = _run_script(kubectl, pod, "read the clock", "date +%s").stdout.strip()
     else:
         answer = "".join(pod.run("date +%s"))
     if not answer.isdecimal():
@@ -98,7 +106,7 @@ def _read_in_member(surveyor: Surveyor, survey: Survey, replica: Replica, paths:
         return PodCertificates(unread="its container does not run, or cannot be reached")
     script = load_script("certificates.sh")
     asked_at = time.time()
-    result = _run_in_member(surveyor.kubectl, replica.pod, "read the certificates", script, *paths.values())
+    result = _run_script(surveyor.kubectl, replica.pod, "read the certificates", script, *paths.values())
     if result.exit == 0:
         return _with_clock_offset(parse_certificates(result.stdout.splitlines(), paths), asked_at)
     if result.exit != _NOT_FOUND and not is_shell_missing(result.stderr):
@@ -111,6 +119,31 @@ def _read_in_member(surveyor: Surveyor, survey: Survey, replica: Replica, paths:
         return PodCertificates(unread=f"no temporary pod could read the certificates: {error.found}")
 
 
-def _run_in_member(kubectl: Kubectl, pod: Pod, purpose: str, script: str, *arguments: str) -> Result:
-    words = ["exec", pod.name, "-c", pod.container["name"], "--", "sh", "-c", script, "requorum", *arguments]
-    return kubectl.attempt(words, host=pod.name, shown=f"kubectl exec {pod.name}: {purpose}")
+def _run_script(kubectl: Kubectl, pod: Pod, purpose: str, script: str, *arguments: str) -> Result:
+    return run_in_member(kubectl, pod, "sh", "-c", script, "requorum", *arguments, purpose=purpose)
+
+
+def list_expired_clients(kubectl: Kubectl, pod: Pod, own: PodCertificates, auth: EtcdAuth | None) -> list[str]:
+    """Return a note about any expired client certificates beside a member's own, such as in the same Secret.
+
+    Without a shell in the member's image, only a local `etcd.auth.cert` is read.
+    """
+    paths = [file.path for file in own.read.files]
+    contents = {}
+    if auth and auth.cert:
+        paths.append(auth.cert)
+        with suppress(OSError):
+            contents[auth.cert] = Path(auth.cert).read_bytes()
+    directories = sorted({posixpath.dirname(path) for path in paths})
+    patterns = [f"{shlex.quote(directory)}/*.{ending}" for directory in directories for ending in _CERTIFICATE_ENDINGS]
+    script = f"set -- {' '.join(patterns)}\n{load_script('certificates.sh')}"
+    output = run_in_member(kubectl, pod, "sh", "-c", script, purpose="read the client certificates").stdout.splitlines()
+    listed = [line.removeprefix("file ") for line in output if line.startswith("file ")]
+    for file in parse_certificates(output, {path: path for path in listed}).read.files:
+        contents[file.path] = file.pem
+
+    leaves = {}
+    for path, pem in contents.items():
+        if chain := certificates_of(pem):
+            leaves[path] = chain[0]
+    return describe_expired_clients(pod.name, leaves, own.read, Clock(pod.name, own.time, own.clock_offset))

@@ -11,18 +11,25 @@ from contextlib import contextmanager, suppress
 from typing import TypeVar
 
 from requorum.common.threads import map_concurrently
+from requorum.common.waiting import wait_out
 from requorum.common.wording import lines
 from requorum.inventory.statefulset import Target
 from requorum.remote import RemoteError
 from requorum.statefulset.access import programs
 from requorum.statefulset.access.admission import create_admitted
 from requorum.statefulset.access.identity import with_level
-from requorum.statefulset.access.kubectl import Kubectl, PodRefusedError, wait_out
-from requorum.statefulset.access.manifests import Purpose, own_pod, scheduled_reader, shell_program, stand_in_pod
+from requorum.statefulset.access.kubectl import Kubectl, PodRefusedError
+from requorum.statefulset.access.manifests import (
+    Purpose,
+    mount_whole_claims,
+    own_pod,
+    scheduled_reader,
+    shell_program,
+    stand_in_pod,
+)
 from requorum.statefulset.access.resources import storage_limit
 from requorum.statefulset.access.selinux import examine_denial
 from requorum.statefulset.access.shell import PodShell
-from requorum.statefulset.access.whole_claims import mount_whole_claims
 from requorum.statefulset.facts.objects import PULL_FAILURES, PURPOSE_LABEL, Pod, Workload
 from requorum.statefulset.facts.obstacles import Obstacle
 from requorum.statefulset.facts.survey import Replica
@@ -58,7 +65,10 @@ def await_shell(kubectl: Kubectl, workload: Workload, member: str, name: str, se
             advice = "Correct that image in the StatefulSet, or `statefulset.tools_image` in the inventory. Then rerun."
             raise RemoteError(member, expected=expected, found=f"{pod.holdup}.", advice=advice)
         if pod.has_ended or pod.holdup.reason in _HOPELESS:
-            failure = _NotStartedError if _has_runtime_failed(pod) else RemoteError
+            has_runtime_failed = pod.holdup.reason in _RUNTIME_FAILURES and not _MISSING_PROGRAM.search(
+                pod.holdup.message
+            )
+            failure = _NotStartedError if has_runtime_failed else RemoteError
             raise failure(member, expected=expected, found=f"{pod.holdup}.", advice=_advise(kubectl.target, pod))
         return "" if pod.is_running else str(pod.holdup) or "Pending"
 
@@ -74,10 +84,6 @@ def await_shell(kubectl: Kubectl, workload: Workload, member: str, name: str, se
             raise _NotStartedError(member, expected=expected, found=reason, advice=advice)
         raise NotMountedError(member, expected=expected, found=reason, advice=advice)
     return open_shell(kubectl, workload, member, name)
-
-
-def _has_runtime_failed(pod: Pod) -> bool:
-    return pod.holdup.reason in _RUNTIME_FAILURES and not _MISSING_PROGRAM.search(pod.holdup.message)
 
 
 def _advise(target: Target, pod: Pod) -> str:

@@ -9,6 +9,7 @@ from __future__ import annotations
 import re
 from dataclasses import dataclass
 
+from requorum.statefulset.access.kubectl import run_in_member
 from requorum.statefulset.access.shell import PodShell
 from requorum.statefulset.facts.objects import Pod
 
@@ -47,8 +48,7 @@ def examine_denial(reader: PodShell, mount: str, member: Pod | None) -> Denial:
     own_level = _parse_level(facts["process"])
     needed_level = _parse_level(facts["volume"])
     if own_level and not needed_level and member and member.is_running:
-        words = ["exec", member.name, "-c", member.container["name"], "--", "cat", _OWN_CONTEXT]
-        needed_level = _parse_level(reader.kubectl.attempt(words, host=member.name).stdout)
+        needed_level = _parse_level(run_in_member(reader.kubectl, member, "cat", _OWN_CONTEXT).stdout)
     return Denial(facts["user"], own_level, needed_level)
 
 

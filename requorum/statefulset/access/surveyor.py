@@ -9,11 +9,11 @@ from functools import cached_property, partial
 
 from requorum.common.threads import map_concurrently, read_each
 from requorum.inventory import EtcdAuth
-from requorum.offline.logs.contact import parse_contact
+from requorum.offline.logs.contact import join_logs, parse_contact
 from requorum.remote import RemoteError
 from requorum.statefulset.access import programs
 from requorum.statefulset.access.etcdctl import Etcdctl, EtcdctlError
-from requorum.statefulset.access.kubectl import LOG_LINES, Kubectl, last_error
+from requorum.statefulset.access.kubectl import LOG_LINES, Kubectl, last_error, run_in_member
 from requorum.statefulset.access.names import LOOKUP_FAILURE
 from requorum.statefulset.access.observer import Observer
 from requorum.statefulset.access.pods import TemporaryPods
@@ -101,8 +101,7 @@ class Surveyor:
         if pod is None or survey.target.tools_image:
             return []
         script = ["sh", "-c", programs.LIST_MISSING, "requorum", *programs.TO_WORK_ON_VOLUMES]
-        words = ["exec", pod.name, "-c", pod.container["name"], "--", *script]
-        result = self.kubectl.attempt(words, host=pod.name, shown=f"kubectl exec {pod.name}: look for programs")
+        result = run_in_member(self.kubectl, pod, *script, purpose="look for programs")
         if is_shell_missing(result.stderr + result.stdout):
             return ["sh"]
         return result.stdout.split() if result.exit == 0 else []
@@ -110,6 +109,8 @@ class Surveyor:
     def _ask(self, workload: Workload, replica: Replica, pod: Pod) -> Replica:
         if pod.is_running and not pod.is_parked and not pod.is_terminating:
             replica = _query_member(self.etcdctl(workload, pod), replica)
+        elif not (pod.last_exit or pod.is_parked or pod.is_terminating):
+            replica = replace(replica, warning=self.kubectl.read_warning(pod))
         if replica.is_serving or not pod.node:
             return replica
         logs = [self.kubectl.read_log(pod, lines=_CONTACT_LINES)]
@@ -124,7 +125,8 @@ class Surveyor:
             logs.insert(0, self.kubectl.read_log(pod, previous=True, lines=_CONTACT_LINES))
         texts = [log.text for log in logs if log.is_success]
         recent = "".join(line for text in texts for line in text.splitlines(keepends=True)[-LOG_LINES:])
-        return replace(replica, log=parse_container_log(recent), contact=parse_contact("".join(texts)))
+        log = parse_container_log(recent, pod.literal_variables)
+        return replace(replica, log=log, contact=join_logs(map(parse_contact, texts)))
 
     def _compare(self, survey: Survey) -> Survey:
         """Add the fingerprints of the serving members."""
@@ -161,17 +163,7 @@ class Surveyor:
     def _has_restore_list(self, survey: Survey) -> bool:
         for replica in survey.serving:
             if replica.pod and replica.settings.restores_snapshot:
-                words = [
-                    "exec",
-                    replica.name,
-                    "-c",
-                    replica.pod.container["name"],
-                    "--",
-                    "sh",
-                    "-c",
-                    f"test ! -e {RESTORE_LIST}",
-                ]
-                return self.kubectl.attempt(words, host=replica.name).exit != 0
+                return run_in_member(self.kubectl, replica.pod, "sh", "-c", f"test ! -e {RESTORE_LIST}").exit != 0
         return False
 
     def _try_dns(self, survey: Survey, skipped: Collection[str]) -> str:

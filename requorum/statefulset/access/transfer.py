@@ -21,6 +21,7 @@ from pathlib import Path
 from typing import NoReturn
 
 from requorum.common import progress
+from requorum.common.files import Digest
 from requorum.remote import CONTROL_NODE_LABEL
 from requorum.remote.errors import ConnectionLostError
 from requorum.remote.temp_dir import LocalDiskFullError, temp_directory
@@ -167,13 +168,12 @@ class _Receiver:
 def upload(shell: PodShell, source: Path, to: str, title: str) -> None:
     """Copy a file into a pod. Raises RemoteError."""
     length = source.stat().st_size
-    digest = hashlib.sha256()
     with shell.exchange("receive.sh", [to, str(length)], progress.seconds_for(length, base=120)) as exchange:
+        digest = Digest(exchange.write)
         for block in _read_blocks(source, title, shell.member):
-            digest.update(block)
-            exchange.write(block)
+            digest.write(block)
         for _ in exchange.lines():
-            exchange.write(f"{digest.hexdigest()}\n".encode())
+            exchange.write(f"{digest.sha256}\n".encode())
 
 
 def restore_snapshot(shell: PodShell, snapshot: Path, flags: Sequence[str]) -> None:
@@ -216,5 +216,5 @@ def writing_locally(directory: Path) -> Iterator[None]:
             CONTROL_NODE_LABEL,
             expected=f"room for a copy of the data in {directory}",
             found=error.strerror or str(error),
-            advice="Free space there, or choose a larger disk with TMPDIR and `--reports`. Then rerun.",
+            advice="Free space there, or choose a larger disk with TMPDIR and REQUORUM_FETCH_DIR. Then rerun.",
         ) from None

@@ -6,12 +6,12 @@ from abc import abstractmethod
 from collections.abc import Callable
 from dataclasses import dataclass, field
 
+from requorum.common.waiting import wait_out
 from requorum.common.wording import lines
 from requorum.remote import RemoteError
 from requorum.remote.errors import ConnectionLostError, LastingError
 from requorum.run.change import Change, ChangeFailedError
 from requorum.statefulset.access.etcdctl import EtcdctlError
-from requorum.statefulset.access.kubectl import wait_out
 from requorum.statefulset.access.pods import START_SECONDS
 from requorum.statefulset.access.session import MemberShell, Session
 from requorum.statefulset.facts.objects import Workload

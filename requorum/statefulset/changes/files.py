@@ -11,8 +11,8 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Literal
 
+from requorum.common.files import sha256_of
 from requorum.etcd.bump import restore_flags
-from requorum.offline.backups.format import sha256_of
 from requorum.offline.backups.snapshot_file import SnapshotError
 from requorum.offline.salvage.output import OutputError
 from requorum.run.change import ChangeFailedError
@@ -149,4 +149,5 @@ class StageSnapshot(Transfer):
             raise ChangeFailedError("The marker does not describe the snapshot.")
         shell = session.maintenance_shell(self.workload, self.host)
         shell.run("files.sh", "clear", *self.directories.arguments)
-        restore_snapshot(shell, self.snapshot, [*self._flags, *restore_flags(rebuild.restored.bump)])
+        bump = 0 if rebuild.restored.is_bumped_in_file else rebuild.restored.bump
+        restore_snapshot(shell, self.snapshot, [*self._flags, *restore_flags(bump)])

@@ -13,6 +13,7 @@ from requorum.etcd.storage.errors import DataError
 from requorum.etcd.storage.wal import sandbox_log
 from requorum.remote import temp_directory
 from requorum.run.change import ChangeFailedError
+from requorum.run.performance.turns import Turn, describe_turn, take_turn
 from requorum.statefulset.access.etcdctl import Etcdctl
 from requorum.statefulset.access.pods import START_SECONDS
 from requorum.statefulset.access.session import Session
@@ -203,9 +204,11 @@ class Maintain(ClusterChange):
 
     task: Literal["compact", "defrag", "alarm disarm"]
     database_size: int = field(repr=False)
+    turn: Turn | None = field(default=None, repr=False)
+    """A defragmentation needs it."""
 
     def describe(self) -> str:
-        return f"etcdctl {self.task}"
+        return describe_turn(self.turn) if self.turn else f"etcdctl {self.task}"
 
     @property
     def seconds(self) -> float:
@@ -216,8 +219,8 @@ class Maintain(ClusterChange):
             seconds = int(self.seconds)
             if self.task == "compact":
                 session.client(self.workload, self.host).compact(seconds)
-            elif self.task == "defrag":
-                session.client(self.workload, self.host).defragment(seconds)
+            elif self.turn:
+                take_turn(self.turn, session.client(self.workload, self.host), seconds)
             else:
                 session.etcdctl(self.workload, self.host).run("alarm", "disarm", seconds=seconds)
             return ""

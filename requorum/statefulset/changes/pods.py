@@ -11,8 +11,8 @@ from functools import partial
 
 from requorum.audit.journal.file import utc_now
 from requorum.common.threads import read_each
+from requorum.common.waiting import wait_out
 from requorum.run.change import ChangeFailedError
-from requorum.statefulset.access.kubectl import wait_out
 from requorum.statefulset.access.lock import HEARTBEAT, setting
 from requorum.statefulset.access.manifests import member_pod, own_pod, parked_pod, parking_patch, placeholder_pod
 from requorum.statefulset.access.pods import START_SECONDS, await_shell, remove_own_pods
@@ -62,13 +62,9 @@ def _has_volume(session: Session, workload: Workload, name: str) -> bool:
     return bound.issuperset(workload.claim_names(name))
 
 
-def _park(session: Session, pod: Pod) -> None:
+def _find_unparked(session: Session, pod: Pod) -> str:
     if not pod.is_parked:
         session.kubectl.patch_pod(pod, parking_patch(pod))
-
-
-def _find_unparked(session: Session, pod: Pod) -> str:
-    _park(session, pod)
     if pod.is_parked and pod.holdup.reason in PULL_FAILURES:
         return ""
     if not pod.node:

@@ -15,12 +15,12 @@ from requorum.etcd.storage.bolt_pages import has_both_metas
 from requorum.etcd.storage.data_dir import DataDir
 from requorum.etcd.storage.descent import Relation, State, relate
 from requorum.etcd.storage.errors import DataError
-from requorum.etcd.storage.keyless import find_lacking
 from requorum.etcd.storage.v2_keys import V2_NODE, V2_WRITE
 from requorum.etcd.storage.wal.log import Log
+from requorum.offline.backups.plain_copy import reading
 from requorum.offline.salvage.inputs import Input
 from requorum.offline.salvage.inspection.comparison import share_history
-from requorum.offline.salvage.inspection.member import Inspection, inspect_input
+from requorum.offline.salvage.inspection.member import Inspection, find_database_damage, inspect_input, map_wal
 from requorum.remote.answers import NOT_UNDERSTOOD, UnexpectedOutputError
 from requorum.statefulset.access.shell import PodShell
 from requorum.statefulset.access.transfer import BLOCK_SIZE, fetch_directories
@@ -112,6 +112,11 @@ class Copies:
         path = Path(snapshot.local_path)
         return self._inspect(Input(label, path, "snapshot", database=path))
 
+    def find_damage(self, snapshot: Path, wal_label: str) -> str:
+        """Return what `inspect` finds wrong with the keys in a member's snapshot, given the copy of its WAL."""
+        with reading(str(snapshot)), ExitStack() as files:
+            return find_database_damage(snapshot, map_wal(self.input(wal_label), files))
+
     def shares_history(self, label: str, other: str) -> bool | None:
         """Compare two inspected copies. None means that they have nothing to compare."""
         return share_history(self._inspections[label], self._inspections[other])
@@ -140,11 +145,9 @@ class Copies:
             older_state = State.of(older.database.image)
         except DataError:
             return False
-        if newer_state.db.revision < older_state.db.revision or find_lacking(newer.keyless, older.last_keyless):
+        if newer.stored.lacks(older.reach) or not older.reach.lacks(newer.stored):
             return False
-        has_later_keys = newer_state.db.revision > older_state.db.revision
-        has_more = has_later_keys or bool(find_lacking(older.last_keyless, newer.keyless))
-        return has_more and relate(newer_state, older_state) is Relation.SAME
+        return relate(newer_state, older_state) is Relation.SAME
 
     def list_with_v2_data(self) -> list[str]:
         """Return the pods whose copies may have v2 keys or users. As on hosts, a deleted key can still count."""
@@ -200,6 +203,8 @@ def _may_have_writes(inspection: Inspection) -> bool:
         return True
     if source.wal_dir and inspection.log is None:
         return True
+    if inspection.log is None and inspection.keyless and not inspection.keyless.is_empty:
+        return True  # Users, roles and leases do not raise the revision.
     if source.database is None or inspection.revision is not None:
         return False
     return not _is_blank(source.database)

@@ -12,6 +12,7 @@ from requorum.common.decisions import Decisions
 from requorum.common.problems import Problem, RefusalError, refuse_if
 from requorum.common.request import Request
 from requorum.common.threads import read_each
+from requorum.common.trial import forbid_in_trial
 from requorum.common.wording import as_sentence, lines
 from requorum.etcd.snapshot import Snapshot
 from requorum.etcd.storage.key_loss import KeyLoss
@@ -37,7 +38,7 @@ from requorum.statefulset.access.transfer import fetch_directories
 from requorum.statefulset.data.copies import Copies, Directories, fetch_volume, list_volume
 from requorum.statefulset.data.login import read_login
 from requorum.statefulset.data.nearby import read_nearby_data
-from requorum.statefulset.data.patroni import ask_from, check_runbook
+from requorum.statefulset.data.patroni import ask_from
 from requorum.statefulset.data.snapshot import Ingredients, refusing
 from requorum.statefulset.facts.certificates import list_certificate_files
 from requorum.statefulset.facts.login import Login
@@ -55,7 +56,7 @@ class VolumeInspector:
     """Implements `Inspector`. Each volume is read once, so that repeating a diagnosis is cheap."""
 
     def __init__(self, session: Session, request: Request, cluster: str, directory: Path) -> None:
-        self._session = session
+        self._own_session = session
         self._request = request
         self._copies = Copies(directory)
         self._source = None
@@ -73,6 +74,11 @@ class VolumeInspector:
         self._lookups: dict[bool, tuple[float, str]] = {}
         self.read: dict[str, Volume] = {}
         self.survey: Survey
+
+    @property
+    def _session(self) -> Session:
+        forbid_in_trial()
+        return self._own_session
 
     def use(self, survey: Survey) -> None:
         """Answer for this survey from now on. What was read of a claim that has been replaced is forgotten."""
@@ -149,6 +155,16 @@ class VolumeInspector:
     def shares_served_wal(self, name: str, serving: Replica) -> bool | None:
         return self._copies.shares_wal(name, self._read_served_wal(serving))
 
+    def find_served_damage(self, serving: Replica) -> str:
+        self.served(serving)
+        self._wals.discard(f"wal-of/{serving.name}")  # An earlier copy of the WAL may end before the snapshot does.
+        try:
+            label = self._read_served_wal(serving)
+        except RefusalError:  # A volume that no second pod can mount must not prevent every join.
+            return ""
+        with refusing():
+            return self._copies.find_damage(self._snapshots[serving.name], label)
+
     def may_have_voted_blank(self, replica: Replica) -> bool:
         try:
             label = self._read_served_wal(replica) if replica.is_serving else replica.name
@@ -216,7 +232,6 @@ class VolumeInspector:
         return self._losses[kept, other]
 
     def ask_patroni(self, clusters: tuple[PatroniCluster, ...], name: str, decisions: Decisions) -> ElectionForecast:
-        refuse_if(check_runbook(decisions))
         may_show_old_keys = any(replica.is_running for replica in self.survey.replicas.values())
         elections = ask_from(self._reader(name), decisions)
         return elections.check(clusters, is_preliminary=may_show_old_keys, may_choose_keys=True)
@@ -240,8 +255,15 @@ class VolumeInspector:
                 self._copies, volumes, self.given, self._request.to_revision, decisions, self.version
             )
             with refusing(), closing(ingredients):
-                self._forecasts[key] = ingredients.forecast(is_serving=is_serving)
+                self._forecasts[key] = self._with_signs_of_auth(ingredients.forecast(is_serving=is_serving))
         return self._forecasts[key]
+
+    def _with_signs_of_auth(self, forecast: Forecast) -> Forecast:
+        states = [volume.last_keyless or volume.keyless for volume in self.read.values()]
+        had_auth = forecast.had_auth or any(state and state.is_auth_enabled for state in states)
+        has_password = any(replica.settings.has_root_password for replica in self.survey.replicas.values())
+        has_credentials = has_password or self._session.surveyor.auth is not None
+        return replace(forecast, had_auth=had_auth, has_credentials=has_credentials)
 
     def _copy_of(self, name: str) -> Path:
         if name == GIVEN_SNAPSHOT and self.given:
@@ -266,9 +288,8 @@ class VolumeInspector:
 
     def _list(self, name: str) -> Listing:
         if name not in self._listings:
-            begun = self.survey.rebuild
-            run = begun.name if begun and begun.stage == "stopping" else "none"
-            directories = Directories.of(self.survey.workload, name, run)
+            begun = self.survey.uninstalled_rebuild
+            directories = Directories.of(self.survey.workload, name, begun.name if begun else "none")
             self._listings[name] = self._session.temporary.read(
                 self.survey.workload, self.survey.replicas[name], lambda reader: list_volume(reader, directories)
             )

@@ -1,23 +1,12 @@
-"""Read the users that restored data will have, and the credentials with which Requorum will meet them."""
+"""Read the credentials with which Requorum will log in to restored data."""
 
 from __future__ import annotations
 
-from collections.abc import Iterable
 from dataclasses import replace
 
-from requorum.etcd.snapshot import Snapshot
-from requorum.etcd.storage.auth_store import AuthStore
-from requorum.etcd.storage.errors import DataError
-from requorum.etcd.storage.expected_state import read_users_and_roles
-from requorum.etcd.storage.mvcc import Keyspace
-from requorum.etcd.storage.permissions import Gate
-from requorum.etcd.storage.requests import Auth, read_request, read_sender
-from requorum.etcd.storage.wal.log import Entry
 from requorum.etcd.tls.clients import ClientCertificate
 from requorum.etcd.tls.pem import certificates_of
-from requorum.etcd.versions import capabilities
 from requorum.inventory import EtcdAuth
-from requorum.offline.backups.snapshot_file import FileImage, read_users
 from requorum.remote import RemoteError
 from requorum.run.unknown import Needed
 from requorum.statefulset.access.credentials import choose_credentials
@@ -25,25 +14,6 @@ from requorum.statefulset.access.pod_files import read_certificates
 from requorum.statefulset.access.shell import PodShell, load_script
 from requorum.statefulset.facts.login import Login
 from requorum.statefulset.facts.objects import Workload
-
-
-def predict_users(base: Snapshot | None, entries: Iterable[Entry], version: str) -> AuthStore | None:
-    """Return the users after a replay, if authentication is known to be enabled then.
-
-    A user that an entry has changed has no password hash. Only the finished snapshot shows that.
-    """
-    gate = Gate(Keyspace(0, 0, {}), None, capabilities(version), read_users_and_roles(None))
-    try:
-        if base:
-            gate.auth = read_users(base)
-            with open(base.local_path, "rb") as file:
-                gate.dormant = read_users_and_roles(FileImage(file))
-        for entry in entries:
-            if not entry.type and isinstance(request := read_request(entry.data), Auth):
-                gate.apply(request, read_sender(entry.data))
-    except DataError:
-        return None
-    return gate.auth
 
 
 def read_login(shell: PodShell, workload: Workload, auth: EtcdAuth | None, *, with_password: bool) -> Login:
@@ -57,10 +27,7 @@ def read_login(shell: PodShell, workload: Workload, auth: EtcdAuth | None, *, wi
         output = shell.run("etcdctl.sh", *script, stdin=credentials.stdin)
     except RemoteError as error:
         raise Needed.LOGIN.refuse(shell.member, expected, error.found, error.advice) from None
-    answers = {}
-    for line in output:
-        name, _, value = line.partition(" ")
-        answers[name] = value
+    answers = dict(line.partition(" ")[::2] for line in output)
     if not {"etcdctl", "cert"} <= answers.keys():  # The answer is not quoted, because it may have a password.
         raise Needed.LOGIN.refuse(shell.member, expected, "an incomplete answer")
     user, _, password = (credentials.login or answers.get("login", "").encode()).partition(b":")

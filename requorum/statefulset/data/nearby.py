@@ -8,10 +8,10 @@ from posixpath import basename, dirname
 from requorum.common.problems import Problem
 from requorum.common.wording import lines
 from requorum.statefulset.access.kubectl import Kubectl
+from requorum.statefulset.access.manifests import WHOLE_CLAIMS, describe_path
 from requorum.statefulset.access.pod_files import search_claim
 from requorum.statefulset.access.shell import PodShell
 from requorum.statefulset.access.transfer import fetch_directories
-from requorum.statefulset.access.whole_claims import WHOLE_CLAIMS, describe_path
 from requorum.statefulset.data.copies import Copies, Directories
 from requorum.statefulset.facts.survey import Survey
 from requorum.statefulset.facts.volume import Listing, NearbyData

@@ -6,10 +6,8 @@ import base64
 from collections.abc import Sequence
 from pathlib import Path
 
-from requorum.common import bundle
 from requorum.common.consent import Consent, LossKind
 from requorum.common.decisions import Decisions
-from requorum.common.problems import Problem
 from requorum.etcd.snapshot import Snapshot
 from requorum.etcd.storage.patroni import PatroniCluster
 from requorum.etcd.storage.wal.log import Entry
@@ -18,10 +16,7 @@ from requorum.offline.backups.snapshot_file import open_store
 from requorum.offline.salvage.sandbox import Sandbox
 from requorum.run.patroni.elections import Elections
 from requorum.run.patroni.facts import NodeState, is_node_url, parse_states, states_command
-from requorum.run.patroni.rules import cannot_remove
 from requorum.statefulset.access.shell import PodShell
-
-STEPS_FILE = "statefulset/test_2_patroni.py"
 
 
 def ask_from(shell: PodShell, decisions: Decisions) -> Elections:
@@ -34,13 +29,6 @@ def ask_from(shell: PodShell, decisions: Decisions) -> Elections:
         return parse_states("\n".join(answers), urls)
 
     return Elections(f"Requorum's pod for {shell.member}", read_states, Consent(decisions).allows(LossKind.FAILOVER))
-
-
-def check_runbook(decisions: Decisions) -> list[Problem]:
-    """Return a problem if an earlier release's runbook would start etcd without waiting for Patroni."""
-    if Consent(decisions).allows(LossKind.FAILOVER) or (bundle.ROOT / "runbook" / STEPS_FILE).is_file():
-        return []
-    return [cannot_remove("", f"This runbook lacks the steps in {STEPS_FILE}.")]
 
 
 def remove_stale_keys(database: Snapshot, clusters: Sequence[PatroniCluster], sandbox: Sandbox, into: Path) -> Snapshot:

@@ -9,18 +9,20 @@ from dataclasses import dataclass, field, replace
 from functools import cached_property
 from pathlib import Path
 
+from requorum.common import invocation
 from requorum.common.consent import LossKind
 from requorum.common.decisions import Decisions
 from requorum.common.problems import REBUILD, Evidence, Problem, RefusalError
-from requorum.etcd.bump import Bump, decide_bump
+from requorum.common.wording import command
 from requorum.etcd.snapshot import RESCUE, Snapshot
 from requorum.etcd.storage.backend import read_db
-from requorum.etcd.storage.keyless import find_lacking
 from requorum.etcd.storage.patroni import PatroniCluster, find_after_replay
+from requorum.etcd.survival.records import Contents
 from requorum.etcd.versions import release_of
 from requorum.offline.backups.key_store import with_bump_record
 from requorum.offline.backups.snapshot_file import SnapshotError, open_store, read_file, read_local, read_users
 from requorum.offline.salvage.advice import RECOVERY
+from requorum.offline.salvage.authentication import has_later_auth, predict_users
 from requorum.offline.salvage.last_resort import list_uncertain, summarize
 from requorum.offline.salvage.local_etcd import LocalSandbox
 from requorum.offline.salvage.output import listing_beside, write_output
@@ -29,9 +31,8 @@ from requorum.offline.salvage.rebuild import clear_old_state, list_losses, rebui
 from requorum.offline.salvage.sources import Replay, Sources, find_writer
 from requorum.remote import temp_directory
 from requorum.statefulset.data.copies import Copies
-from requorum.statefulset.data.login import predict_users
 from requorum.statefulset.data.patroni import remove_stale_keys
-from requorum.statefulset.facts.marker import Rebuild, Restored
+from requorum.statefulset.facts.marker import Restored
 from requorum.statefulset.facts.volume import Volume
 from requorum.statefulset.rules.work import GIVEN_SNAPSHOT, Forecast
 
@@ -68,7 +69,7 @@ class Ingredients:
         forecast = self._forecast_restore(self._as_it_is) if self._as_it_is else self._forecast_salvage()
         if names := self.copies.list_with_v2_data():
             loss = f"Any v2 keys and users of {', '.join(names)} are lost, because a rebuild restores only v3 data."
-            forecast = forecast.with_loss(loss)
+            forecast = replace(forecast.with_loss(loss), v2_loss=loss)
         is_requested = self.given or self._target
         if is_serving and is_requested and self.volumes:
             return forecast.with_loss(_STILL_SERVING)
@@ -139,8 +140,7 @@ class Ingredients:
         for name, volume in self.volumes.items():
             if (
                 volume.damage
-                or volume.highest_revision > given.revision
-                or find_lacking(restored.keyless, volume.last_keyless)
+                or Contents(given.revision, restored.keyless).lacks(volume.reach)
                 or not self.copies.shares_history(name, GIVEN_SNAPSHOT)
             ):
                 ahead.append(name)
@@ -156,7 +156,6 @@ class Ingredients:
             notes=given.notes,
             needs=frozenset([LossKind.REBUILD] if ahead else []),
             highest_revision=max([given.revision, *(volume.highest_revision for volume in self.volumes.values())]),
-            is_kubernetes=given.is_kubernetes,
             sha256=given.sha256,
             patroni=given.patroni,
             users=read_users(given),
@@ -164,8 +163,9 @@ class Ingredients:
 
     def _forecast_salvage(self) -> Forecast:
         if not self.volumes and not self.given:
-            problem = Problem("no-usable-data", "", "No volume has any data.", evidence=Evidence.MISSING_DATA)
-            raise SnapshotError(problem.offering(REBUILD, "Restore a backup or a snapshot with `--restore SNAPSHOT`."))
+            problem = Problem("no-usable-data", "", "No data was found on the volumes.", evidence=Evidence.MISSING_DATA)
+            restore = command(invocation.command("plan", restore="SNAPSHOT"))
+            raise SnapshotError(problem.offering(REBUILD, "To restore a backup or a snapshot, run:", restore))
         sources = self._sources
         unrelated = sources.describe_unrelated(self._chosen)
         self._require_release(find_writer(self._chosen, sources.provider))
@@ -186,20 +186,10 @@ class Ingredients:
             notes=tuple(filter(None, (*figures, *chosen.notes, chosen.alternative))),
             needs=list_losses(chosen) if needs_flags else frozenset(),
             highest_revision=max(chosen.revision, sources.highest_revision),
-            is_kubernetes=bool(chosen.base and chosen.base.is_kubernetes),
             patroni=patroni,
             users=users,
+            had_auth=users is None and has_later_auth(chosen, sources.provider),
         )
-
-
-def choose_bump(wanted: bool | None, forecast: Forecast, version: str, rebuild: Rebuild) -> Bump:
-    return decide_bump(
-        wanted,
-        is_kubernetes=forecast.is_kubernetes,
-        tools={"": version},
-        may_have_lost_writes=bool(forecast.losses or rebuild.discarded),
-        behind=forecast.highest_revision - forecast.revision,
-    )
 
 
 def describe_restored(snapshot: Snapshot, bump: int, cluster_id: int) -> Restored:

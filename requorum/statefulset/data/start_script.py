@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Collection, Mapping
 from dataclasses import replace
-from functools import partial
 
 from requorum.common.problems import Problem
 from requorum.common.wording import lines
@@ -18,7 +17,7 @@ from requorum.statefulset.facts.survey import Replica
 
 
 def check_start_script(temporary: TemporaryPods, workload: Workload, replica: Replica) -> list[Problem]:
-    """Return a problem if a member would lose its data because a marker file is missing. Raises RemoteError."""
+    """Return a problem if the start of a member could remove the data that it has. Raises RemoteError."""
 
     def test_on_volume(tests: Collection[FileTest]) -> dict[FileTest, bool]:
         reader = temporary.reader(workload, replica)
@@ -27,9 +26,19 @@ def check_start_script(temporary: TemporaryPods, workload: Workload, replica: Re
     if not workload.container.get("command") or not replica.has_volume:
         return []
     layout = _layout_of(replica)
-    danger = rules.find_danger(partial(_follow, workload, replica), layout, test_on_volume)
-    if not (danger and danger.marker):
+
+    def follow_with_data(files: Mapping[FileTest, bool]) -> Effects:
+        # A pod starts only once its data is in place, so a script may clean up a directory that has no member.
+        return _follow(workload, replica, {**files, **layout.tests_of_member})
+
+    danger = rules.find_danger(follow_with_data, layout, test_on_volume)
+    if danger is None:
         return []
+    if not danger.marker:
+        summary = (
+            f"A command in the pod template can remove this member's data at its start: `{danger.removal.command}`."
+        )
+        return [Problem(rules.CODE, replica.name, summary, _advise_skipping(layout))]
     problem = rules.describe(replica.name, danger, layout.data_dir, "in the pod template")
     return [
         replace(problem, remedy=lines(problem.remedy, "Run that in the member's pod, or in one that mounts its claim."))
@@ -46,11 +55,14 @@ def check_join_script(workload: Workload, replica: Replica) -> list[Problem]:
     summary = (
         "A command in the pod template can add or remove a member when this pod joins. That could stop all writes."
     )
-    remedy = (
+    return [Problem(rules.MEMBERS_CODE, replica.name, summary, _advise_skipping(layout))]
+
+
+def _advise_skipping(layout: rules.Layout) -> str:
+    return (
         "Set the StatefulSet's `updateStrategy` to `OnDelete`, so that an edit restarts no member. "
         f"Then make the script skip that command if `[ -d {layout.wal_dir} ]`, and rerun."
     )
-    return [Problem(rules.MEMBERS_CODE, replica.name, summary, remedy)]
 
 
 def _layout_of(replica: Replica) -> rules.Layout:

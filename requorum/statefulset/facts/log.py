@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 import re
+from collections.abc import Mapping
 from dataclasses import dataclass
 
+from requorum.common.environment_secrets import hide_environment
 from requorum.common.parsing.etcd_messages import BOOTSTRAPPED, HAS_LEADER, NO_LEADER, REMOVED, any_of
 from requorum.common.parsing.urls import HIDDEN
 from requorum.offline.logs.causes import LoggedCause, find_logged_causes, name_situations
@@ -60,9 +62,11 @@ class ContainerLog:
         return (self.script_output or self.errors)[-2:]
 
 
-def parse_container_log(text: str) -> ContainerLog:
-    """Parse the output of `kubectl logs --timestamps`."""
-    records = text.splitlines()
+def parse_container_log(text: str, variables: Mapping[str, str] | None = None) -> ContainerLog:
+    """Parse the output of `kubectl logs --timestamps`. A start script may print secrets among the container's `variables`."""
+    records = []
+    for record in text.splitlines():
+        records.append(record if _ETCD_RECORD.search(record) else hide_environment(record, variables or {}))
     errors = [_hide_passwords(record) for record in records if _ERROR.search(record)]
     script_output: tuple[str, ...] = ()
     if not errors:

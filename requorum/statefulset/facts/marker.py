@@ -2,15 +2,20 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass, field
+import base64
+import json
+import zlib
+from collections.abc import Sequence
+from dataclasses import asdict, dataclass, field
 from typing import Literal
 
+from requorum.audit.decoding import decode
 from requorum.audit.journal.records import AssessedLoss
+from requorum.etcd.storage.patroni import PatroniCluster
 from requorum.run.loss import MissingWrites
 from requorum.statefulset.facts.annotations import Stored, parse_annotation
 from requorum.statefulset.facts.fence import Fence
 from requorum.statefulset.facts.objects import Workload
-from requorum.statefulset.facts.patroni import unpack_clusters
 
 MARKER = "requorum/recovery"
 LAST_RESTORE = "requorum/restored"
@@ -36,6 +41,8 @@ class Restored:
     keys_digest: str
     size: int
     bump: int
+    is_bumped_in_file: bool = False
+    """The snapshot already has the bump, because `snapshot restore` could not have made it."""
 
 
 @dataclass(frozen=True)
@@ -62,7 +69,7 @@ class Rebuild:
     old_ids: tuple[str, ...] = ()
     """The IDs of the clusters that it replaces."""
     patroni: str = ""
-    """Patroni's clusters whose outdated keys are removed, from `pack_clusters`."""
+    """Patroni's clusters whose outdated keys are removed, from `pack_clusters`. A resumed run checks their elections."""
     assessed_loss: AssessedLoss | None = None
     missing: MissingWrites | None = None
     """What the pods' logs showed of the writes that no volume has."""
@@ -131,3 +138,22 @@ def parse_marker(workload: Workload) -> Marker | None:
 def describe_restore(request: str, cluster_id: str) -> str:
     """Return the value of `LAST_RESTORE`, without the revision at its end."""
     return f"{request} as cluster {cluster_id}"
+
+
+def pack_clusters(clusters: Sequence[PatroniCluster]) -> str:
+    """Return `Rebuild.patroni`. It is compressed, because an object's annotations must fit into 256 KiB."""
+    if not clusters:
+        return ""
+    records = [asdict(cluster) | {"prefix": cluster.prefix.hex()} for cluster in clusters]
+    return base64.b64encode(zlib.compress(json.dumps(records).encode())).decode()
+
+
+def unpack_clusters(packed: str) -> tuple[PatroniCluster, ...]:
+    """Return the clusters in `Rebuild.patroni`. Raises ValueError."""
+    if not packed:
+        return ()
+    try:
+        records = json.loads(zlib.decompress(base64.b64decode(packed)))
+        return tuple(decode(PatroniCluster, record | {"prefix": bytes.fromhex(record["prefix"])}) for record in records)
+    except (zlib.error, KeyError, TypeError) as error:
+        raise ValueError(f"rebuild.patroni is malformed: {error}") from None

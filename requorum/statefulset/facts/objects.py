@@ -8,6 +8,8 @@ from dataclasses import dataclass, field, replace
 from pathlib import PurePosixPath
 from typing import NamedTuple
 
+from requorum.common.parsing.secrets import HARMLESS_SETTINGS
+from requorum.etcd.config.agreement import SHARED
 from requorum.etcd.config.values import parse_initial_cluster
 from requorum.inventory.statefulset import Target
 from requorum.statefulset.facts.annotations import parse_annotation
@@ -166,6 +168,11 @@ class Pod(KubernetesObject):
         return int(self._container_status.get("restartCount", 0))
 
     @property
+    def literal_variables(self) -> dict[str, str]:
+        """The container's variables whose values are written in the manifest."""
+        return {entry["name"]: entry["value"] for entry in self.container.get("env", ()) if "value" in entry}
+
+    @property
     def last_exit(self) -> Json:
         """The kubelet's record of how the container last ended; empty if it never has."""
         for moment in ("state", "lastState"):
@@ -285,11 +292,17 @@ class Workload(KubernetesObject):
             replace(read_manifest(container, fields), member=name, revision=revision),
             *self.observed,
         ]
-        if pod is None:
-            settings = find_settings(observed, name, revision, pod_uid="", address="")
-        else:
-            settings = find_settings(observed, name, revision, pod.uid, pod.address)
+        settings = find_settings(observed, name, revision, pod.uid if pod else "", pod.address if pod else "")
         return replace(settings, prefers_tls=self.has_login_certificate or "ETCDCTL_CERT" in settings.variables)
+
+    def comparable_settings(self, name: str, pod: Pod) -> Settings:
+        """Return a pod's settings, with those that should be equal as unset if its manifest shows that they are."""
+        settings = self.settings(name, pod)
+        manifest = read_manifest(pod.container, self.pod_fields(name, pod))
+        if not all(map(manifest.is_known, DEFAULTS)):
+            return settings
+        unset = dict.fromkeys(HARMLESS_SETTINGS.intersection(SHARED), "")  # The others are not read.
+        return replace(settings, settings=parse_settings(unset | manifest.values) | dict(settings.settings))
 
     def pod_fields(self, name: str, pod: Pod | None = None) -> dict[str, str]:
         manifest = pod.manifest if pod else self.spec["template"]

@@ -56,6 +56,8 @@ class Replica:
     """Set if it could not be asked. It may then be serving."""
     node_error: str = ""
     """Why the API server cannot reach its node."""
+    warning: str = field(default="", compare=False)
+    """Its pod's last warning event. It is read only if its container has never run."""
     log: ContainerLog = field(default_factory=ContainerLog)
     contact: tuple[Event, ...] = field(default=(), compare=False)
     """What its log shows of its contact with its peers, by its node's clock. It is read unless it serves."""
@@ -108,6 +110,11 @@ class Survey:
     def rebuild(self) -> Rebuild | None:
         """The rebuild that an earlier run has begun."""
         return self.marker.rebuild if self.marker else None
+
+    @property
+    def uninstalled_rebuild(self) -> Rebuild | None:
+        """That rebuild, if it has not begun to install its data."""
+        return self.rebuild if self.rebuild and self.rebuild.stage == "stopping" else None
 
     @property
     def replacements(self) -> tuple[Replacement, ...]:

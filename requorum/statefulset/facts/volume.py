@@ -9,8 +9,10 @@ from requorum.common.problems import Problem
 from requorum.etcd.storage.backend import DbMember
 from requorum.etcd.storage.keyless import Keyless
 from requorum.etcd.storage.usage import Usage
+from requorum.etcd.survival.records import Contents
 from requorum.etcd.versions import capabilities
 from requorum.remote.probes.disk import Room
+from requorum.remote.probes.wal_times import WalTimes, parse_wal_times
 from requorum.statefulset.facts.certificates import PodCertificates
 
 
@@ -32,6 +34,7 @@ class Listing:
     """The content of Bitnami's `member_id`; None if there is no such file."""
     has_removal_log: bool = False
     """Bitnami's `member_removal.log` records a removal, so the start script will erase the data."""
+    wal_times: WalTimes | None = None
 
 
 def parse_listing(output: Iterable[str]) -> Listing:
@@ -47,6 +50,7 @@ def parse_listing(output: Iterable[str]) -> Listing:
         can_restore="etcdutl" in values or not capabilities(values["version"]).needs_etcdutl,
         stored_id=values.get("member_id"),
         has_removal_log="removal_log" in values,
+        wal_times=parse_wal_times(values.get("wal_times", "")),
     )
 
 
@@ -68,6 +72,10 @@ class NearbyData:
     """See `Volume.wal_end`."""
     last_keyless: Keyless | None = None
     """See `Volume.last_keyless`."""
+
+    @property
+    def reach(self) -> Contents:
+        return Contents(self.highest_revision, self.last_keyless)
 
     def describe(self) -> str:
         if self.highest_revision:
@@ -120,6 +128,14 @@ class Volume:
     def highest_revision(self) -> int:
         """The highest revision that its writes can reach; 0 if that is unknown."""
         return self.revision + self.unapplied_writes if self.revision else 0
+
+    @property
+    def stored(self) -> Contents:
+        return Contents(self.revision, self.keyless)
+
+    @property
+    def reach(self) -> Contents:
+        return Contents(self.highest_revision, self.last_keyless)
 
     @property
     def extent(self) -> tuple[int, int]:

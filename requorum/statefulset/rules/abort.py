@@ -26,15 +26,13 @@ def plan_rollback(survey: Survey) -> RollbackPlan:
         remedy = lines("Finish the recovery instead:", command(invocation.command("recovery")))
         return replace(plan, problems=(Problem("abort-too-late", "", reason, remedy),))
 
+    actions = ["Requorum's pods and its marker are removed."]
+    left = []
     if marker.rebuild:
         # The old members start again without quorum, at which a chart may overwrite the files that were put back.
         problems = tuple(check_start_without_quorum(survey))
         if problems:
             return replace(plan, problems=problems)
-
-    actions = ["Requorum's pods and its marker are removed."]
-    left = []
-    if marker.rebuild:
         replicas = marker.replicas
         if marker.fence:  # The pods that an earlier recovery has fenced must stay fenced.
             replicas = marker.fence.size - len(marker.fence.pods)

@@ -66,15 +66,23 @@ def find_pod_cause(survey: Survey, replica: Replica) -> Problem | None:
     if lack_of_memory and not pod.is_running:
         return lack_of_memory
     if pod.is_stuck:
-        return not_mounted(replica.name, f"Its pod has not started. {holdup}.", lines("Its events say why:", describe))
+        summary = lines(f"Its pod has not started. {holdup}.", _quote_warning(replica, pod))
+        return not_mounted(replica.name, summary, lines("This shows its events:", describe))
     if pod.is_running:
         return None
     # A container that has exited may have done so because of its data, unless the kubelet cannot even create it now.
     if not pod.last_exit or holdup.reason.startswith("CreateContainer"):
-        summary = f"The container of etcd has not started. {str(holdup) or pod.phase}."
-        remedy = lines("Check its init containers, Secrets and ConfigMaps:", describe)
+        state = str(holdup) or f"The pod is {pod.phase}, and the cause is not known"
+        summary = lines(f"The container of etcd has not started. {state}.", _quote_warning(replica, pod))
+        remedy = lines("Correct what keeps it from starting. This shows its containers and events:", describe)
         return Problem("pod-not-started", replica.name, summary, remedy)
     return None
+
+
+def _quote_warning(replica: Replica, pod: Pod) -> str:
+    if not replica.warning or pod.holdup.message:
+        return ""  # The pod's status has the same message.
+    return lines("Its last warning event is:", command(replica.warning))
 
 
 def _find_lack_of_memory(pod: Pod) -> Problem | None:
@@ -138,7 +146,7 @@ def find_full_volume(replica: Replica, room: Room | None) -> Problem | None:
     # The log still has the error after the claim was enlarged. etcd needs room for one more file of its WAL.
     if room and room.has_space_for(SEGMENT):
         return None
-    summary = "Its volume is full, and etcd logs that no space is left."
+    summary = "etcd logs that no space is left on its volume."
     if room:
         summary += f" It has {size(room.free)} free."
     remedy = f"Enlarge the claim {', '.join(replica.claims)}, and rerun. Do not delete any of etcd's files."

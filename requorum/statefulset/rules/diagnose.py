@@ -23,12 +23,7 @@ from requorum.run.verdict import Verdict
 from requorum.statefulset.facts.marker import LAST_RESTORE, Rebuild, describe_restore
 from requorum.statefulset.facts.obstacles import Obstacle
 from requorum.statefulset.facts.survey import Replica, Survey, names_of
-from requorum.statefulset.rules.causes import (
-    advise_plan,
-    explain_failure,
-    find_full_volume,
-    find_pod_cause,
-)
+from requorum.statefulset.rules.causes import advise_plan, explain_failure, find_full_volume, find_pod_cause
 from requorum.statefulset.rules.fence import check_fence, fence_after_rebuild
 from requorum.statefulset.rules.login import check_asked, check_restored_login
 from requorum.statefulset.rules.losses import describe_loss
@@ -37,7 +32,6 @@ from requorum.statefulset.rules.misplaced import check_left_behind, describe_lef
 from requorum.statefulset.rules.names import check_dns, plan_names
 from requorum.statefulset.rules.outage import plan_outage
 from requorum.statefulset.rules.quota import is_full
-from requorum.statefulset.rules.rebuild import find_begun_rebuild
 from requorum.statefulset.rules.repair import plan_repair
 from requorum.statefulset.rules.rollout import check_staged_image, protect_quorum
 from requorum.statefulset.rules.traps import check_owner, check_settings, check_start_without_quorum, check_storage
@@ -59,10 +53,8 @@ def diagnose_statefulset(survey: Survey, decisions: Decisions, inspector: Inspec
     wanted = add_decisions(asked, problems)
     while wanted != asked:
         asked = wanted
-        try:
-            _plan(survey, decisions | asked, inspector, run)
-        except RefusalError as later:
-            problems += [problem for problem in later.problems if problem.decisions and problem not in problems]
+        later = find_problems(survey, decisions | asked, inspector, run)
+        problems += [problem for problem in later if problem.decisions and problem not in problems]
         wanted = add_decisions(asked, problems)
 
     refused = diagnosis.refused([protect_quorum(survey, problem) for problem in problems])
@@ -74,6 +66,15 @@ def diagnose_statefulset(survey: Survey, decisions: Decisions, inspector: Inspec
     if advice:
         refused = replace(refused, advice=(*refused.advice, advice))
     return refused
+
+
+def find_problems(survey: Survey, decisions: Decisions, inspector: Inspector, run: str) -> list[Problem]:
+    """Return why a run with these decisions would be refused."""
+    try:
+        _plan(survey, decisions, inspector, run)
+    except RefusalError as refusal:
+        return list(refusal.problems)
+    return []
 
 
 def _plan(survey: Survey, decisions: Decisions, inspector: Inspector, run: str) -> Work:
@@ -95,7 +96,7 @@ def _plan(survey: Survey, decisions: Decisions, inspector: Inspector, run: str) 
         return Work(kept=names_of(survey.serving), warnings=tuple(describe_left_behind(survey, inspector)))
 
     refuse_if([*check_owner(survey.workload), *check_settings(survey)])
-    begun = find_begun_rebuild(survey)
+    begun = survey.uninstalled_rebuild
     # Without its snapshot, an interrupted restore would turn into a salvage of the data that it was to replace.
     if begun and begun.request and not request:
         remedy = lines("Rerun the command that began it, or roll it back:", command(invocation.command("abort")))
@@ -382,9 +383,8 @@ def find_faults(survey: Survey) -> list[Problem]:
         summary = "A full quota has raised the NOSPACE alarm. etcd refuses writes until it is disarmed."
         problems.append(Problem("alarm-nospace", "", summary, advise_plan()))
     if survey.has_alarm(CORRUPT):
-        problems.append(
-            Problem("alarm-corrupt", "", "The CORRUPT alarm is raised, so etcd refuses writes.", advise_plan())
-        )
+        summary = "The CORRUPT alarm is raised, so etcd refuses writes."
+        problems.append(Problem("alarm-corrupt", "", summary, advise_plan()))
     if survey.marker:
         summary = f"Recovery {survey.marker.recovery} by {survey.marker.operator} is unfinished."
         problems.append(Problem("recovery-leftover", "", summary, advise_plan()))

@@ -59,7 +59,7 @@ def examine_members(
     # The pods come first, because no reader can start where a node is unreachable or a claim has no volume.
     lost = (*_find_just_fenced(survey, replicas), *unfit)
     failed = [replica for replica in replicas if not replica.is_serving and replica.name not in lost]
-    pod_causes = _list_pod_causes(survey, failed)
+    pod_causes = list(filter(None, (find_pod_cause(survey, replica) for replica in failed)))
     lost_volumes = _read_stuck_pods(survey, pod_causes, decisions, inspector)
     if unfit:
         lost_volumes |= inspector.volumes([survey.replicas[name] for name in unfit])
@@ -83,11 +83,6 @@ def examine_members(
     # The run that fenced a pod has already stated that loss.
     unread = tuple(name for name in lost if name not in readable and name not in survey.fenced)
     return Examined(readable, tuple(dict.fromkeys((*lost, *left_out))), unread, misplaced)
-
-
-def _list_pod_causes(survey: Survey, failed: Sequence[Replica]) -> list[Problem]:
-    causes = [find_pod_cause(survey, replica) for replica in failed]
-    return [cause for cause in causes if cause]
 
 
 def _require_usable_certificates(survey: Survey, volumes: Mapping[str, Volume]) -> None:
@@ -212,18 +207,34 @@ def find_members_without_pod(survey: Survey, members: Iterable[Member]) -> list[
 
 def check_members_without_pod(survey: Survey, members: Iterable[Member], decisions: Decisions) -> Iterator[Problem]:
     """Yield the members without a pod that are not declared lost. They may be running elsewhere."""
-    for member in find_members_without_pod(survey, members):
-        if Consent(decisions).is_lost(member.hex_id):
-            continue
+    consent = Consent(decisions)
+    members = list(members)
+    undecided = [member for member in find_members_without_pod(survey, members) if not consent.is_lost(member.hex_id)]
+    may_all_have_pods = len(members) <= len(survey.replicas) and not any(member.peer_urls for member in undecided)
+    # One offer names them all, because the run is refused as long as one is left.
+    decision = Decisions(lost=tuple(member.hex_id for member in undecided))
+    condition = "that member runs" if len(undecided) == 1 else "those members run"
+    for member in undecided:
         # Without these settings, the member may be that of a failed pod, and must not be offered as lost.
         if survey.failed and find_unknown_settings(survey) & {"name", "initial-advertise-peer-urls"}:
             yield from check_settings(survey)
             return
+        if not member.peer_urls:
+            # More members than pods cannot all be in this StatefulSet, so no command then declares them lost.
+            yield _ask_about_unknown_member(member, decision, is_recommended=may_all_have_pods)
+            continue
         summary = f"The member {member.hex_id} at {', '.join(member.peer_urls)} has no pod in this StatefulSet."
         remedy = "If the StatefulSet was scaled down by mistake, scale it up again."
         problem = Problem("member-not-in-inventory", "", summary, remedy, evidence=Evidence.UNREACHABLE_HOST)
-        decision = Decisions(lost=(member.hex_id,))
-        yield problem.offering(decision, f"Only if that member runs nowhere, {rerun_with(decision)}.")
+        yield problem.offering(decision, f"Only if {condition} nowhere, {rerun_with(decision)}.")
+
+
+def _ask_about_unknown_member(member: Member, decision: Decisions, *, is_recommended: bool) -> Problem:
+    """Return the problem of a member of which damaged data shows only the ID."""
+    summary = f"The data does not show the address of the member {member.hex_id}, so it is unknown where it runs."
+    remedy = f"Only if no member runs outside this StatefulSet, {rerun_with(decision)}."
+    recommended = decision if is_recommended else Decisions()
+    return Problem("member-not-in-inventory", "", summary, remedy, recommended, Evidence.UNREACHABLE_HOST)
 
 
 @dataclass(frozen=True)
@@ -277,11 +288,18 @@ def ask_for_survivor(
         decision = Decisions(survivor=complete)
         remedy = f"{complete} has every write of the others, and later ones. To keep them, {rerun_with(decision)}."
         return Problem("split-history", "", summary, remedy, decision, Evidence.CONFLICTING_DATA)
-    problem = Problem("split-history", "", summary, f"{remedy} Run one of these:", evidence=Evidence.CONFLICTING_DATA)
-    for name in ordered:
-        decision = Decisions(survivor=name)
-        problem = problem.offering(decision, command(invocation.command("recovery", adding=decision)))
-    return problem
+    problem = Problem("split-history", "", summary, remedy, evidence=Evidence.CONFLICTING_DATA)
+    # The choices have one pod of each history. Any other pod of that history would give the same cluster.
+    compared = {choice.kept for choice in choices}
+    *_, second, first = [name for name in ordered if name in compared or not compared]
+    keep_second = Decisions(survivor=second)
+    keep_first = Decisions(survivor=first)
+    return problem.offering(
+        keep_first,
+        f"To keep the data of {second}, {rerun_with(keep_second)}.",
+        f"To keep the data of {first}, run:",
+        command(invocation.command("recovery", adding=keep_first)),
+    )
 
 
 def ask_among_volumes(

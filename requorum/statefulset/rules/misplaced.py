@@ -12,7 +12,7 @@ from requorum.common.consent import Consent, LossKind
 from requorum.common.decisions import Decisions
 from requorum.common.problems import Evidence, Problem
 from requorum.common.wording import lines
-from requorum.etcd.storage.keyless import find_lacking
+from requorum.etcd.survival.records import Contents
 from requorum.statefulset.facts.survey import Replica, Survey
 from requorum.statefulset.facts.volume import NearbyData, Volume
 from requorum.statefulset.rules.traps import check_storage
@@ -105,17 +105,14 @@ def _is_served_by(data: NearbyData, serving: Replica, inspector: Inspector) -> b
     # A new cluster can reach the same revision with other writes. Data that cannot be compared is not ignored either.
     if not inspector.shares_served_history(data.label, serving):
         return False
-    # A change of users, roles or leases does not raise the revision.
-    return not find_lacking(inspector.served(serving).keyless, data.last_keyless)
+    return not Contents(serving.revision, inspector.served(serving).keyless).lacks(data.reach)
 
 
 def _is_in_volume(data: NearbyData, name: str, volume: Volume, inspector: Inspector) -> bool:
     """Make the comparisons of `_is_served_by` with a member's volume."""
     if volume.damage:  # The other directory may have the only intact copy.
         return False
-    if volume.revision < data.highest_revision:
-        return False
-    if find_lacking(volume.last_keyless, data.last_keyless):
+    if Contents(volume.revision, volume.last_keyless).lacks(data.reach):
         return False
     return bool(inspector.shares_history(data.label, name))
 

@@ -15,8 +15,9 @@ from requorum.common.decisions import Decisions
 from requorum.common.problems import Problem, RefusalError, refuse_if
 from requorum.etcd.alarms import NOSPACE
 from requorum.etcd.api.responses import MemberList
-from requorum.etcd.storage.keyless import find_lacking
 from requorum.etcd.storage.membership import quorum_of
+from requorum.etcd.survival.comparison import Comparison
+from requorum.etcd.survival.decision import Terms, decide
 from requorum.statefulset.facts.marker import PLAIN_RESTORE, Replacement
 from requorum.statefulset.facts.survey import Replica, Survey, names_of
 from requorum.statefulset.facts.volume import Volume
@@ -26,21 +27,14 @@ from requorum.statefulset.rules.histories import (
     find_full_usage,
     find_newest_alarms,
     find_newest_membership,
+    record_volume,
 )
-from requorum.statefulset.rules.members import (
-    Examined,
-    check_members_without_pod,
-    examine_members,
-)
+from requorum.statefulset.rules.members import Examined, check_members_without_pod, examine_members
 from requorum.statefulset.rules.pod_files import check_no_open_data
 from requorum.statefulset.rules.probes import are_out_of_step, find_fatal_alarm
-from requorum.statefulset.rules.rebuild import RebuildInput, find_begun_rebuild, plan_rebuild
+from requorum.statefulset.rules.rebuild import RebuildInput, plan_rebuild
 from requorum.statefulset.rules.repair import check_quota, complete_repair
-from requorum.statefulset.rules.traps import (
-    check_start_without_quorum,
-    check_storage,
-    has_pod_that_restores,
-)
+from requorum.statefulset.rules.traps import check_start_without_quorum, check_storage, has_pod_that_restores
 from requorum.statefulset.rules.work import Inspector, Work
 
 
@@ -107,7 +101,7 @@ def _plan_without(
 def _is_start_ruled_out(survey: Survey, inputs: RebuildInput) -> bool:
     """Return whether it takes a rebuild, even if a majority has intact data."""
     # The operator has asked for a restore, or an earlier run has left a rebuild to finish.
-    if inputs.request or find_begun_rebuild(survey):
+    if inputs.request or survey.uninstalled_rebuild:
         return True
     # A probe would stop the members again.
     if inputs.fatal_alarm:
@@ -167,10 +161,14 @@ def _find_intact_majority(survey: Survey, examined: Examined) -> _Majority | Non
     intact = [survey.replicas[name] for name in usable if name not in replacements]
     if not _can_elect_leader(intact, cluster):
         return None
-    newest = max((volumes[replica.name] for replica in intact), key=lambda volume: volume.extent)
-    if _has_later_writes(current, newest):
+    records = []
+    for name, volume in current.items():
+        records.append(replace(record_volume(name, volume), is_eligible=survey.replicas[name] in intact))
+    # The histories have been compared. What remains is whether a start would lose the writes of a damaged volume.
+    decision = decide(records, Comparison(), Terms())
+    if decision.survivor is None or decision.needs_salvage:
         return None
-    return _Majority(cluster, intact, newest, tuple(replacements.values()))
+    return _Majority(cluster, intact, decision.survivor.source, tuple(replacements.values()))
 
 
 def _is_membership_uncertain(volumes: Mapping[str, Volume]) -> bool:
@@ -200,21 +198,6 @@ def _have_moved(replicas: Sequence[Replica], cluster: MemberList) -> bool:
     listed = {url for member in cluster.members for url in member.peer_urls}
     # A single member connects to no peer, so its URL does not matter.
     return len(replicas) > 1 and all(listed.isdisjoint(replica.settings.peer_urls) for replica in replicas)
-
-
-def _has_later_writes(volumes: Mapping[str, Volume], newest_intact: Volume) -> bool:
-    """Return whether a damaged volume has writes beyond the intact ones. Only a salvage keeps those."""
-    for volume in volumes.values():
-        if volume.revision > newest_intact.highest_revision:
-            return True
-        # A change of users, roles or leases does not raise the revision.
-        if find_lacking(newest_intact.last_keyless, volume.keyless):
-            return True
-        # Without a readable database, only the WAL shows committed writes. Indexes are comparable only within one
-        # cluster.
-        if volume.cluster_id == newest_intact.cluster_id and volume.committed > newest_intact.last[1]:
-            return True
-    return False
 
 
 def _choose_pods_to_start(survey: Survey, majority: _Majority) -> tuple[str, ...]:

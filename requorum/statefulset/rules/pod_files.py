@@ -1,4 +1,4 @@
-"""Judge a member's certificates, and data that only its running etcd still has."""
+"""Judge a member's certificates and clock, and data that only its running etcd still has."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from requorum.common.consent import Consent, LossKind
 from requorum.common.decisions import Decisions
 from requorum.common.problems import Evidence, Problem
 from requorum.etcd.tls.certificates import NOT_YET_VALID
-from requorum.etcd.tls.clocks import Clock
+from requorum.etcd.tls.clocks import MAX_CLOCK_SKEW_SECONDS, Clock, ClockOffset
 from requorum.statefulset.facts.certificates import PodCertificates
 from requorum.statefulset.facts.survey import Survey
 from requorum.statefulset.facts.volume import Volume
@@ -64,3 +64,18 @@ def check_no_open_data(survey: Survey, volumes: Mapping[str, Volume], decisions:
                 f"Its volume has no data, but its etcd still runs with revision {status.revision}, which no volume has."
             )
             yield Problem("data-dir-deleted", name, summary, _SAVE_OPEN_DATABASE, evidence=Evidence.MISSING_DATA)
+
+
+def check_clocks(offsets: Mapping[str, ClockOffset]) -> list[Problem]:
+    """Return a problem if two clocks are certain to differ by more than those of hosts may."""
+    # The control node's clock may be wrong, so the nodes are compared with each other.
+    if not offsets:
+        return []
+    # Reading a clock takes time, so each offset is a range. Only the gap between two ranges is certain.
+    ahead = max(offsets, key=lambda name: offsets[name].least)
+    behind = min(offsets, key=lambda name: offsets[name].most)
+    skew = offsets[ahead].relative_to(offsets[behind]).least
+    if skew <= MAX_CLOCK_SKEW_SECONDS:
+        return []
+    summary = f"Its clock is at least {int(skew)} s ahead of that of {behind}."
+    return [Problem("clock-skew", ahead, summary, "Synchronize the clocks of the two pods' nodes, and rerun.")]

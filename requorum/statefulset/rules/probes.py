@@ -6,6 +6,7 @@ member lives long enough for a snapshot and a defragmentation. A rebuild ends th
 
 from __future__ import annotations
 
+import math
 import re
 from collections.abc import Collection, Sequence
 from urllib.parse import parse_qs
@@ -24,6 +25,16 @@ _ASKS_ETCD = re.compile("health|readyz|etcdctl")
 def list_killing_probes(container: Json) -> dict[str, Json]:
     """Return the probes whose failure makes the kubelet stop the container, by their kind."""
     return {kind: container[f"{kind}Probe"] for kind in ("startup", "liveness") if f"{kind}Probe" in container}
+
+
+def find_tolerated_pause(container: Json) -> float:
+    """Return for how many seconds a running etcd may answer no request before the kubelet can stop it."""
+    probe = container.get("livenessProbe")
+    if not probe or "tcpSocket" in probe:  # A blocked etcd still accepts connections.
+        return math.inf
+    # The first failure can come at once. These defaults are those of Kubernetes.
+    between_failures = probe.get("periodSeconds", 10) * (probe.get("failureThreshold", 3) - 1)
+    return float(between_failures + probe.get("timeoutSeconds", 1))
 
 
 def is_killed_by_probe(replica: Replica) -> bool:

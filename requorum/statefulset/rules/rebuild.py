@@ -12,15 +12,15 @@ from dataclasses import dataclass, replace
 from requorum.common import invocation
 from requorum.common.consent import Consent
 from requorum.common.decisions import Decisions
+from requorum.common.no_auth import check_auth_kept
 from requorum.common.problems import Evidence, Problem, RefusalError, refuse_if
 from requorum.common.text import plural
 from requorum.common.wording import command, lines, rerun_with
 from requorum.etcd.alarms import NOSPACE
 from requorum.remote.probes.space import SEGMENT, Place, check_room
-from requorum.run.performance.defragmentation import check_versions
+from requorum.run.performance.turns import check_versions
 from requorum.statefulset.facts.lineage import list_old_ids
-from requorum.statefulset.facts.marker import Rebuild, Replacement
-from requorum.statefulset.facts.patroni import pack_clusters
+from requorum.statefulset.facts.marker import Rebuild, Replacement, pack_clusters
 from requorum.statefulset.facts.survey import Replica, Survey
 from requorum.statefulset.facts.volume import Volume
 from requorum.statefulset.rules.fence import choose_new_members, fence_after_rebuild
@@ -31,17 +31,11 @@ from requorum.statefulset.rules.histories import (
     find_newest_volume,
 )
 from requorum.statefulset.rules.losses import describe_rebuild_loss
-from requorum.statefulset.rules.members import (
-    Examined,
-    check_members_without_pod,
-)
+from requorum.statefulset.rules.members import Examined, check_members_without_pod
 from requorum.statefulset.rules.probes import may_be_killed_for
 from requorum.statefulset.rules.quota import is_full, is_well_below_quota
 from requorum.statefulset.rules.repair import check_live_size
-from requorum.statefulset.rules.traps import (
-    check_scaling,
-    check_volume_room,
-)
+from requorum.statefulset.rules.traps import check_scaling, check_volume_room
 from requorum.statefulset.rules.work import Forecast, Inspector, Work
 
 
@@ -191,24 +185,28 @@ def _protect_patroni(rebuild: Rebuild, forecast: Forecast, decisions: Decisions,
     return replace(rebuild, patroni=pack_clusters(prospect.clusters))
 
 
-def find_begun_rebuild(survey: Survey) -> Rebuild | None:
-    """Return the rebuild of an earlier run that has not begun to install its data."""
-    if survey.rebuild and survey.rebuild.stage == "stopping":
-        return survey.rebuild
-    return None
-
-
 def _continue_begun_rebuild(survey: Survey, rebuild: Rebuild) -> Rebuild:
     """Keep the identity of an interrupted rebuild, after which the directory on each volume is named."""
-    begun = find_begun_rebuild(survey)
+    begun = survey.uninstalled_rebuild
     if begun is None:
         return rebuild
     return replace(rebuild, name=begun.name, restored=begun.restored)
 
 
 def check_accepted(forecast: Forecast, decisions: Decisions) -> Iterator[Problem]:
-    """Yield a problem unless the operator has consented to every loss of the forecast."""
-    needed = Consent(decisions).ask_for(forecast.needs)
+    """Yield a problem for each loss of the forecast to which the operator has not consented."""
+    consent = Consent(decisions)
+    yield from _check_writes_accepted(forecast, consent)
+    yield from check_auth_kept(
+        consent,
+        is_enabled=forecast.users is not None,
+        was_enabled=forecast.had_auth,
+        has_credentials=forecast.has_credentials,
+    )
+
+
+def _check_writes_accepted(forecast: Forecast, consent: Consent) -> Iterator[Problem]:
+    needed = consent.ask_for(forecast.needs)
     if not needed:
         return
     headline = f"A cluster with {plural(forecast.key_count, 'key')} at revision {forecast.revision} can be restored."

@@ -7,25 +7,30 @@ Emptied pods can bootstrap a cluster with the old ID, and the failed member then
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import replace
 
-from requorum.common.consent import Consent, LossKind
+from requorum.common import invocation
+from requorum.common.consent import Consent
 from requorum.common.decisions import Decisions
 from requorum.common.problems import Problem, RefusalError, refuse_if
 from requorum.common.text import size
-from requorum.common.wording import lines
+from requorum.common.wording import command, lines
 from requorum.etcd.alarms import CORRUPT, NOSPACE, suggest_quota, warn_of_quota
 from requorum.etcd.api.responses import MemberList
 from requorum.etcd.storage.keyless import find_lacking
 from requorum.etcd.storage.membership import quorum_of
+from requorum.etcd.survival.comparison import Comparison
+from requorum.etcd.survival.decision import Decision, Terms, decide
+from requorum.etcd.survival.records import Record
 from requorum.remote.probes.space import SEGMENT
 from requorum.run.choices import describe_keyless
+from requorum.run.damage import describe_damaged_source
 from requorum.statefulset.facts.marker import Replacement
 from requorum.statefulset.facts.survey import Replica, Survey, names_of
 from requorum.statefulset.facts.volume import Volume
 from requorum.statefulset.rules.causes import explain_failure, find_data_fault, needs_new_pod
 from requorum.statefulset.rules.fence import fence_after_repair, is_earlier_cluster, is_given_up, postpone_cut_off_joins
-from requorum.statefulset.rules.histories import has_other_writes
+from requorum.statefulset.rules.histories import ServedComparison
 from requorum.statefulset.rules.members import (
     Examined,
     ask_among_volumes,
@@ -43,15 +48,6 @@ from requorum.statefulset.rules.work import Inspector, Work
 
 _OTHER_HISTORY = "It has another history."
 _REQUESTED = "You have asked for that."
-
-
-@dataclass
-class _Remedies:
-    """What is done about the members that do not serve."""
-
-    start: list[str] = field(default_factory=list)
-    replacements: list[Replacement] = field(default_factory=list)
-    abandoned: list[str] = field(default_factory=list)
 
 
 def plan_repair(survey: Survey, decisions: Decisions, inspector: Inspector) -> Work | None:
@@ -75,16 +71,14 @@ def plan_repair(survey: Survey, decisions: Decisions, inspector: Inspector) -> W
     remedies = _choose_remedies(survey, examined, kept, cluster, decisions, inspector)
     if remedies is None:
         return None
-    work = Work(
-        start=tuple(remedies.start),
+    work = replace(
+        examined.add_to(remedies),
         frees_space=any(replica.has_alarm(NOSPACE) for replica in kept),
         replacements=(*replacements, *remedies.replacements),
         disarms_corrupt=any(replica.has_alarm(CORRUPT) for replica in kept),
         kept=(*names_of(kept), *remedies.start),
         lost=examined.lost,
-        abandoned=tuple(remedies.abandoned),
     )
-    work = examined.add_to(work)
     if work.frees_space:
         data = inspector.served(kept[0])
         work = replace(work, usage=data.usage)
@@ -92,7 +86,9 @@ def plan_repair(survey: Survey, decisions: Decisions, inspector: Inspector) -> W
         if _is_stuck_at_old_quota(survey, kept, data):
             return None
     refuse_if(_check_start_script(survey, work, kept))
-    return complete_repair(survey, work, cluster, _find_largest_size(kept), inspector)
+    refuse_if(_check_sole_source(survey, work, inspector))
+    largest_size = max(replica.status.db_bytes for replica in kept if replica.status)
+    return complete_repair(survey, work, cluster, largest_size, inspector)
 
 
 def _has_alarm_for_rebuild(survey: Survey) -> bool:
@@ -103,16 +99,18 @@ def _has_alarm_for_rebuild(survey: Survey) -> bool:
     return bool(find_fatal_alarm(survey)) and all(replica.claims for replica in survey.replicas.values())
 
 
-def _choose_history(survey: Survey, decisions: Decisions, inspector: Inspector) -> list[Replica]:
+def _choose_history(survey: Survey, decisions: Decisions, inspector: Inspector) -> Sequence[Replica]:
     """Return the serving members whose data is kept; none if the survivor is not among them."""
-    if len(survey.histories) == 1:
-        return survey.serving
-    chosen = Consent(decisions).survivor_for(LossKind.OTHER_HISTORY_IN_STATEFULSET)
-    # The larger group does not win by itself, because emptied pods can be the majority.
-    if not chosen:
-        choices = compare_choices((history[0].name for history in survey.histories), inspector)
-        raise RefusalError(check_served_data(survey, choices))
-    return next((history for history in survey.histories if chosen in names_of(history)), [])
+    records = []
+    for number, group in enumerate(survey.histories):
+        records.append(Record(group[0].name, group, names_of(group), is_serving=True, quorum=number))
+    decision = decide(records, Comparison(), Terms(Consent(decisions), is_name_enough=True))
+    if decision.survivor:
+        return decision.survivor.source
+    if decisions.survivor:
+        return []
+    choices = compare_choices((record.name for record in records), inspector)
+    raise RefusalError(check_served_data(survey, choices))
 
 
 def _replace_serving(survey: Survey, history: Sequence[Replica], decisions: Decisions) -> Iterator[Replacement]:
@@ -145,7 +143,11 @@ def _keep_quorum(
         return None
     if replacements:
         summary = f"Only {len(kept)} of {len(cluster.voters)} voters would serve during the replacement."
-        remedy = "Run without `--replace` first. A cluster of one or two members cannot spare any."
+        without = replace(invocation.current().decisions, replace=())
+        remedy = lines(
+            "A cluster of one or two members cannot spare any. Run without `--replace` first:",
+            command(invocation.instead("plan", without)),
+        )
         raise RefusalError([Problem("quorum-depends-on-replaced-member", "", summary, remedy)])
     # Even one linearizable read is evidence of a quorum, although the other voters have not answered.
     return kept
@@ -158,63 +160,70 @@ def _choose_remedies(
     cluster: MemberList,
     decisions: Decisions,
     inspector: Inspector,
-) -> _Remedies | None:
+) -> Work | None:
     """Decide for each failed member whether it keeps its data. The first rule that applies to it wins.
 
     Returns None if the operator has chosen its data over the serving cluster's. Raises RefusalError.
     """
-    remedies = _Remedies()
-    unexplained = []
-    consent = Consent(decisions)
-    kind = LossKind.OTHER_HISTORY_IN_STATEFULSET
-    chosen = consent.survivor_for(kind)
-    chosen_volume = examined.volumes.get(chosen)
-    if chosen_volume and _is_chosen_over_cluster(survey, chosen, chosen_volume, kept[0], inspector):
-        return None
     # If several volumes have other writes, the operator is asked about the newest.
-    for name, volume in sorted(examined.volumes.items(), key=lambda item: item[1].extent, reverse=True):
+    newest_first = sorted(examined.volumes.items(), key=lambda item: item[1].extent, reverse=True)
+    examined = replace(examined, volumes=dict(newest_first))
+    decision = _compare_with_cluster(survey, examined, kept, decisions, inspector)
+    if decision.needs_salvage:
+        return None
+    if decision.subject:
+        raise RefusalError([_ask_for_survivor(decision.subject.name, decision.subject.source, kept[0], inspector)])
+    discarded = [record.name for record in decision.later]
+    start = []
+    replacements = []
+    abandoned = []
+    unexplained = []
+    for name, volume in examined.volumes.items():
         replica = survey.replicas[name]
         fault = find_data_fault(replica, volume, cluster, has_writes=kept[0].revision > 1)
         old_id = f"{volume.member_id:x}"
         begun = _find_begun_replacements(survey, name)
-        if name not in examined.lost and any(replacement.discards_writes for replacement in begun):
+        if _is_being_discarded(survey, examined, name):
             # An interrupted run has already settled that these writes are discarded.
-            remedies.replacements += begun
-        elif has_other_writes(name, volume, kept[0], inspector):
-            # This may be the only copy of the real data, even if it is damaged. The operator has to choose.
-            if not consent.allows(kind, naming=names_of(kept), is_remembered=is_given_up(survey, name, kept[0])):
-                raise RefusalError([_ask_for_survivor(name, volume, kept[0], inspector)])
+            replacements += begun
+        elif name in discarded:
             if name in examined.lost:
-                remedies.abandoned.append(name)
+                abandoned.append(name)
             else:
-                remedies.replacements.append(Replacement(name, _OTHER_HISTORY, old_id, discards_writes=True))
+                replacements.append(Replacement(name, _OTHER_HISTORY, old_id, discards_writes=True))
         elif name in examined.lost:
             # Its pod cannot start, so it can be neither started nor replaced.
             continue
         elif begun:
             # From here on, the volume shows no write that the serving cluster lacks, so no choice is needed.
-            remedies.replacements += begun
+            replacements += begun
         elif fault or name in decisions.replace:
-            remedies.replacements.append(Replacement(name, fault or _REQUESTED, old_id))
+            replacements.append(Replacement(name, fault or _REQUESTED, old_id))
         elif _can_start_help(survey, replica):
-            remedies.start.append(name)
+            start.append(name)
         else:
             # Nothing blames the data, and a new member would meet an outside cause too.
             unexplained.append(explain_failure(survey, replica))
     if unexplained:
         refuse_if([*unexplained, *check_names_at_start(survey, inspector)], may_pass=True)
-    remedies.start.sort()
-    remedies.replacements.sort(key=lambda replacement: replacement.pod)
-    return remedies
+    replacements.sort(key=lambda replacement: replacement.pod)
+    return Work(start=tuple(sorted(start)), replacements=tuple(replacements), abandoned=tuple(abandoned))
 
 
-def _is_chosen_over_cluster(survey: Survey, name: str, volume: Volume, serving: Replica, inspector: Inspector) -> bool:
-    """Return whether naming this failed member as the survivor calls for a rebuild from its data."""
-    # An interrupted repair has begun to discard this data, and keeps that choice.
-    if any(replacement.discards_writes for replacement in _find_begun_replacements(survey, name)):
-        return False
-    # If the serving cluster has all of its writes, a rebuild would stop that cluster for nothing.
-    return has_other_writes(name, volume, serving, inspector)
+def _compare_with_cluster(
+    survey: Survey, examined: Examined, kept: Sequence[Replica], decisions: Decisions, inspector: Inspector
+) -> Decision[Volume]:
+    """Return what becomes of the failed members' writes that the serving cluster lacks."""
+    records = [Record(replica.name, Volume(), is_serving=True) for replica in kept]
+    for name, volume in examined.volumes.items():
+        if not _is_being_discarded(survey, examined, name):
+            records.append(Record(name, volume, is_loss_accepted=is_given_up(survey, name, kept[0])))
+    return decide(records, ServedComparison(kept[0], inspector), Terms(Consent(decisions), is_name_enough=True))
+
+
+def _is_being_discarded(survey: Survey, examined: Examined, name: str) -> bool:
+    begun = _find_begun_replacements(survey, name)
+    return name not in examined.lost and any(replacement.discards_writes for replacement in begun)
 
 
 def _find_begun_replacements(survey: Survey, name: str) -> list[Replacement]:
@@ -259,9 +268,17 @@ def _check_start_script(survey: Survey, work: Work, kept: Sequence[Replica]) -> 
         yield from check_start_without_quorum(survey)
 
 
-def _find_largest_size(kept: Sequence[Replica]) -> int:
-    """Return the size of the largest database that a new member could receive."""
-    return max(replica.status.db_bytes for replica in kept if replica.status)
+def _check_sole_source(survey: Survey, work: Work, inspector: Inspector) -> Iterator[Problem]:
+    """Yield a problem if new members would copy a damaged database. Several kept members are compared with each other."""
+    if len(work.kept) > 1 or not work.replacements:
+        return
+    source = survey.replicas[work.kept[0]]
+    # The data of an unfinished rebuild is a verified snapshot. Without a claim, no other pod can read the WAL.
+    if survey.rebuild or not source.claims:
+        return
+    damage = inspector.find_served_damage(source)
+    if damage:
+        yield describe_damaged_source(source.name, damage)
 
 
 def complete_repair(survey: Survey, work: Work, cluster: MemberList, database_size: int, inspector: Inspector) -> Work:

@@ -32,18 +32,18 @@ def check_staged_image(survey: Survey, restarted: Collection[str]) -> Iterator[P
     workload = survey.workload
     strategy = workload.spec.get("updateStrategy", {})
     pods = _list_outdated_pods(survey)
-    images = [pod.container["image"] for pod in pods if _has_other_image(workload, pod)]
+    with_other_image = [pod for pod in pods if _has_other_image(workload, pod)]
     if _is_on_delete(workload):
         setting = "`OnDelete`"
         to_continue = "set `updateStrategy.type` to RollingUpdate"
-        held_back = [pod.name for pod in pods if _has_other_image(workload, pod)]
+        held_back = [pod.name for pod in with_other_image]
     else:
         partition = strategy.get("rollingUpdate", {}).get("partition", 0)
         setting = f"`partition: {partition}`"
         to_continue = "set the partition to 0"
         is_staged = workload.status.get("currentRevision", workload.revision) != workload.revision
         # Only an old pod shows the earlier image. Without one, the staged template may have another.
-        has_same_image = bool(pods) and not images
+        has_same_image = bool(pods) and not with_other_image
         held_back = []
         if is_staged and not has_same_image:
             held_back = list(survey.replicas)[:partition]
@@ -56,8 +56,8 @@ def check_staged_image(survey: Survey, restarted: Collection[str]) -> Iterator[P
         "on an earlier template. A recovery would start the staged one there."
     )
     remedy = "Put the earlier template back, and rerun."
-    if images:
-        image = f"{workload.container['name']}={images[0]}"
+    if with_other_image:
+        image = f"{workload.container['name']}={with_other_image[0].container['image']}"
         remedy = lines(
             "Put the earlier image back, and rerun. This can restart any pod that already has the new one.",
             survey.target.command("set", "image", f"statefulset/{workload.name}", image),

@@ -133,18 +133,11 @@ def check_start_without_quorum(survey: Survey) -> Iterator[Problem]:
         summary = (
             "With ETCD_DISASTER_RECOVERY, a pod that starts without quorum replaces its data with an old snapshot."
         )
-        workload = survey.workload
-        words = [
-            "set",
-            "env",
-            f"statefulset/{workload.name}",
-            "-c",
-            workload.container["name"],
-            "ETCD_DISASTER_RECOVERY=no",
-        ]
+        reference = f"statefulset/{survey.workload.name}"
+        container = survey.workload.container["name"]
         remedy = lines(
             "Turn that off, and rerun:",
-            survey.target.command(*words),
+            survey.target.command("set", "env", reference, "-c", container, "ETCD_DISASTER_RECOVERY=no"),
             f"Before you or `helm upgrade` turn it on again, delete {RESTORE_LIST} in one of the pods. "
             "While that file exists, every pod restores the snapshot, even with quorum.",
         )

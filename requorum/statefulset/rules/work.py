@@ -16,8 +16,7 @@ from requorum.etcd.storage.usage import Usage
 from requorum.remote.probes.disk import Room
 from requorum.run.patroni.elections import ElectionForecast
 from requorum.statefulset.facts.login import Login
-from requorum.statefulset.facts.marker import Rebuild, Replacement
-from requorum.statefulset.facts.patroni import unpack_clusters
+from requorum.statefulset.facts.marker import Rebuild, Replacement, unpack_clusters
 from requorum.statefulset.facts.survey import Replica
 from requorum.statefulset.facts.volume import NearbyData, Volume
 
@@ -39,12 +38,17 @@ class Forecast:
     """The losses to which the operator has to consent."""
     highest_revision: int = 0
     """The highest revision that a client may have seen."""
-    is_kubernetes: bool = False
     sha256: str = ""
     """Set for a snapshot that is restored as it is."""
     patroni: tuple[PatroniCluster, ...] = ()
     users: AuthStore | None = None
     """Set if authentication is enabled."""
+    had_auth: bool = False
+    """The data that it replaces has authentication enabled."""
+    has_credentials: bool = False
+    """The inventory or the pods have a login for etcd."""
+    v2_loss: str = ""
+    """The sentence among `losses` about v2 data, if there is one."""
 
     def with_loss(self, sentence: str) -> Forecast:
         """Return the forecast with one more loss, to which the operator has to consent."""
@@ -164,6 +168,9 @@ class Inspector(Protocol):
 
     def shares_served_wal(self, name: str, serving: Replica) -> bool | None:
         """Compare a volume's WAL with that of a serving member. Raises RefusalError if that cannot be read."""
+
+    def find_served_damage(self, serving: Replica) -> str:
+        """Return what `inspect` finds wrong with a serving member's keys; empty if nothing, or if its WAL cannot be read."""
 
     def may_have_voted_blank(self, replica: Replica) -> bool:
         """Return whether a member has voted after losing its data, or its WAL cannot be read. See `has_voted_blank`."""

@@ -34,6 +34,8 @@ echo "wal=$wal"
 echo "room=$room"
 echo "work_room=$work_room"
 echo "version=$(echo "$version" | sed -n 's/^etcd Version: //p')"
+for newest_segment in "$wal"/*.wal; do :; done
+echo "wal_times=$(LC_ALL=C stat -L -c '%.9W %.9Y %.9Z' "$newest_segment" 2> /dev/null)"
 if [ -d "$3/new" ]; then
     echo "staged_kib=$(du -sk "$3/new" | cut -f 1)"
 fi

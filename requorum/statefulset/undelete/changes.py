@@ -1,4 +1,4 @@
-"""Note the snapshot of an unfinished undelete in the reports directory, where that snapshot is too."""
+"""Note the snapshot of an unfinished undelete in the reports directory."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ class RememberSnapshot(ClusterChange):
         if self.snapshot is None:
             return False
         with writing_locally(self.file.parent):
-            self.file.write_text(f"{self.snapshot.relative_to(self.file.parent)}\n")
+            self.file.write_text(f"{self.snapshot}\n")
         return True
 
 

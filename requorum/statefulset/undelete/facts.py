@@ -62,8 +62,8 @@ class PodKeys(OldKeys):
         inputs = self._inspector.inputs(survey.serving)
         provider = PathProvider(inputs, advice, self._inspector.version)
         with closing(Sources(provider, self.given)) as sources, temp_directory() as work:
-            # Only the copy loses the later writes.
-            accepted = Decisions(accept_loss=True)
+            # Only the copy loses the later writes and users.
+            accepted = Decisions(accept_loss=True, accept_no_auth=True)
             replayed = rebuild(sources, revision, self._open_sandbox(advice), advice, work, accepted, rescue=False)
             keys = self._from_file(replayed.database)
         if keys is None:

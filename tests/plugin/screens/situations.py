@@ -84,6 +84,9 @@ CASES = {
     "quota-full": Case(Situation(HEALTHY, alarm="NOSPACE"), ("check", "recover")),
     "nearly-full": Case(Situation(HEALTHY, sizes=Sizes(850 * MB, 300 * MB, 1000 * MB)), ("recover --defragment",)),
     "nearly-full-of-history": Case(Situation(HEALTHY, sizes=Sizes(960 * MB, 950 * MB, 1000 * MB))),
+    "defragment-too-long": Case(
+        Situation(HEALTHY, sizes=Sizes(1500 * MB, 800 * MB, 2000 * MB)), ("recover --defragment",)
+    ),
     "defragment-needless": Case(Situation(HEALTHY), ("plan --defragment",)),
     "defragment-without-quorum": Case(Situation(LOST_QUORUM), ("recover --defragment",)),
     "statefulset-nearly-full": Case(

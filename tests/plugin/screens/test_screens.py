@@ -22,6 +22,7 @@ ROWS = 24
 VOLATILE = {
     r"\d{8}T\d{6}Z(-\d+)?": "20270104T104028Z",
     r"\d+ s ago": "0 s ago",
+    r"bumped by [\d,]+": "bumped by 3,183,762,800,000",
     r"\d{4}-\d\d-\d\d \d\d:\d\d:\d\d": "2027-01-04 10:40:03",
 }
 

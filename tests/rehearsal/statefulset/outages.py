@@ -6,6 +6,7 @@ from functools import partial
 
 from lab import wait
 from lab.statefulset import faults
+from requorum.common.fetched import find_directories
 
 
 def lose_quorum(etcd):
@@ -16,8 +17,9 @@ def lose_quorum(etcd):
 def await_outage_after_abort(user):
     """An emptied member that has restarted just as the rebuild stopped the survivor has a WAL, and is emptied again."""
     etcd = user.etcd
+    copies = [directory for run in user.directory.glob("*/*/*/") for directory in find_directories(run)]
     for member in (1, 2):
-        if any(user.directory.glob(f"*/*/*/backup/etcd-{member}/member/wal/*.wal")):
+        if any(any(directory.glob(f"etcd-{member}/member/wal/*.wal")) for directory in copies):
             wait.until(partial(etcd.is_serving, member), "the member with a WAL has joined", within=120, every=0.5)
             faults.empty_volume(etcd, member)
     etcd.wait_down(1, 2)

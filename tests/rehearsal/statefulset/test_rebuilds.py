@@ -33,7 +33,6 @@ def test_a_single_damaged_member_keeps_its_users_and_leases(deploy, tmp_path):
 def test_a_restore_with_a_bump_is_not_repeated(deploy, tmp_path, past):
     etcd = deploy(members=1, past=past)
     user = User(etcd, tmp_path)
-    user.inventory.write_text(user.inventory.read_text() + "etcd: {bump_revision: true}\n")
     user.run("backup")
     [backup] = [str(manifest.parent) for manifest in tmp_path.glob("backups/*/manifest.json")]
     etcd.etcdctl(0, "del", "--prefix", "/app/")

@@ -8,7 +8,7 @@ import pytest
 
 from lab.statefulset import faults
 from lab.statefulset.past import backups_of
-from tests.rehearsal.member_logs import assert_explained
+from tests.rehearsal.helpers.member_logs import assert_explained
 from tests.rehearsal.statefulset.user import User
 
 pytestmark = [pytest.mark.rehearsal, pytest.mark.always]
@@ -26,15 +26,19 @@ def test_a_replacement_and_a_rebuild(deploy, tmp_path):
     user.assert_recovered()
     assert len(list(etcd.volume(2).glob("requorum-*/old/member/snap/db"))) == 2
 
-    assert "SAVED" in user.run("backup", "--to", str(backups_of(etcd)), "--keep", "1")
+    # Without logs, a backup dates the loss only if no leader was elected after it. A leader that stops would hand over.
+    etcd.lead(0)
+    user.inventory.write_text(f"{user.inventory.read_text()}backup:\n  to: {backups_of(etcd)}\n")
+    assert "SAVED" in user.run("backup", "--keep", "1")
     [manifest] = backups_of(etcd).glob("*/manifest.json")
     assert json.loads(manifest.read_text())["keys"] >= len(user.keys)
     user.assert_nothing_left()
 
-    assert etcd.is_serving(0)  # It has caught up.
+    user.scale(1)  # The followers stop first.
     user.scale(0)  # The earlier rebuild has changed the IDs, so running members would bootstrap a new cluster.
     faults.empty_volume(etcd, 1, 2)
     output = user.run("recover")
     assert "verdict lost" in output
-    assert "Only 1 of 3 WALs" in output
+    assert "data loss Writes after about" in output
+    assert "A backup shows that etcd-0 has every earlier write." in output
     user.assert_recovered()

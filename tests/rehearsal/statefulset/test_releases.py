@@ -1,4 +1,4 @@
-"""Today's code finishes or rolls back what a release began on a StatefulSet, and runs that release's steps."""
+"""Today's code finishes or rolls back what a release began on a StatefulSet."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ import pytest
 from lab import wait
 from lab.statefulset import faults
 from requorum.audit.integrity.verify import Status
-from tests.rehearsal.released_runs import Release, assert_fully_readable, each_release
+from tests.rehearsal.helpers.released_runs import Release, assert_fully_readable, each_release
 from tests.rehearsal.statefulset.outages import await_outage_after_abort, lose_quorum, remove_one
 from tests.rehearsal.statefulset.user import PROJECT, User, begins
 from tests.releases import SEVENTH, SIXTH
@@ -77,14 +77,14 @@ def test_a_repair_that_the_release_began_is_resumed(user: User, release: Release
 
 
 @each_release(since=SIXTH)
-def test_the_released_steps_restore_a_released_backup_with_todays_library(user: User, release: Release) -> None:
+def test_a_backup_of_the_release_is_restored(user: User, release: Release) -> None:
     user.run("backup", "--to=backups")
     [manifest] = user.directory.glob("backups/*/manifest.json")
-    release.use_todays_library()
     faults.empty_volume(user.etcd, 0, 1, 2)
-    user.pytest("runbook", f"--confirm={user.name}", f"--restore={manifest.parent}", "--accept-loss")
-    user.assert_recovered()
-    user.pytest("checks")
+    later = upgraded(user)
+    later.pytest("runbook", f"--confirm={user.name}", f"--restore={manifest.parent}", "--accept-loss")
+    later.assert_recovered()
+    later.pytest("checks")
 
 
 @each_release(since=SEVENTH)

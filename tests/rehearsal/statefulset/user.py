@@ -17,7 +17,7 @@ from lab import wait
 from lab.statefulset import Etcd
 from lab.statefulset.past import OTHER, InStatefulSet
 from lab.witness import Witness
-from tests.rehearsal.witnesses import is_read_only
+from tests.rehearsal.helpers.witnesses import is_read_only
 
 PROJECT = Path(__file__).parents[3]
 

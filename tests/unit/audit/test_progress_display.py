@@ -35,11 +35,11 @@ def figures(updates: list[Update], now: float) -> str:
         ([update(10, 2000 * MB)], 40, "2.0 GB of 2.0 GB, finishing"),
         ([update(10, 500 * MB), update(30, 500 * MB)], 30, "500 MB of 2.0 GB, no progress for 20 s"),
         ([update(10, 20_000, 60_000, unit="keys")], 10, "20,000 of 60,000 keys, 2,000/s, 20 s left"),
-        ([update(10, 900 * MB), update(11, MB), update(12, 21 * MB)], 12, "21 MB of 2.0 GB, 20 MB/s, 99 s left"),
+        ([update(10, 900 * MB), update(11, MB), update(12, 21 * MB)], 12, "21 MB of 2.0 GB, 20 MB/s, 1 min left"),
         (
             [update(1, 1000 * MB), *(update(1 + n, (1000 + 10 * n) * MB) for n in range(1, 21))],
             21,
-            "1.2 GB of 2.0 GB, 10 MB/s, 80 s left",
+            "1.2 GB of 2.0 GB, 10 MB/s, 1 min left",
         ),
     ],
     ids=["seconds", "minutes", "no-total", "low-total", "nothing", "all", "stalled", "keys", "restarted", "slowed"],

@@ -193,6 +193,6 @@ def test_one_size_can_be_published_alone(tmp_path: Path) -> None:
     assert publish.main([str(results), "--page", str(page)]) == 0
 
     [row] = [
-        line for line in page.read_text(encoding="utf-8").splitlines() if line.startswith("| Emptied hosts, Kubernetes")
+        line for line in page.read_text(encoding="utf-8").splitlines() if line.startswith("| Emptied hosts, bumped")
     ]
-    assert row == "| Emptied hosts, Kubernetes | 200 MB | no delay | **4 s** | 4 s | **18 s** | 10 s | 3 MB | 20 MB |"
+    assert row == "| Emptied hosts, bumped | 200 MB | no delay | **4 s** | 4 s | **18 s** | 10 s | 3 MB | 20 MB |"

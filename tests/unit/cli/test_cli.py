@@ -134,7 +134,7 @@ def test_each_help_is_short_and_its_examples_parse(capsys: pytest.CaptureFixture
     with pytest.raises(SystemExit, match="0"):
         cli.main([name, "--help"])
     lines = capsys.readouterr().out.splitlines()
-    assert len(lines) <= {"plan": 48, "recover": 54}.get(name, 42)  # These two list every decision.
+    assert len(lines) <= {"plan": 49, "recover": 55}.get(name, 42)  # These two list every decision.
     examples = [line for line in lines if line.startswith(f"  requorum {name} ")]
     assert examples
     for example in examples:
@@ -240,3 +240,28 @@ def test_no_backup_goes_to_a_directory_that_looks_remote(tmp_path: Path, options
     done = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, check=False)
     assert (done.returncode, "s3://BUCKET/PREFIX" in done.stderr) == (4, True)
     assert [path.name for path in tmp_path.iterdir()] == ["p.yaml"]
+
+
+@pytest.mark.parametrize("cluster", ["statefulset: {context: c, namespace: a, name: b}", "etcd: {hosts: [a.invalid]}"])
+@pytest.mark.parametrize(
+    ("section", "options", "is_taken"),
+    [
+        ("{to: 's3://ops/etcd'}", [], False),
+        ("{}", ["--to", "s3://ops/etcd"], False),
+        ("{to: 's3://ops/etcd', encrypt_to: []}", [], False),
+        ("{to: 's3://ops/etcd', encrypt_to: none}", [], True),
+        ("{encrypt_to: none}", ["--to", "s3://ops/etcd"], True),
+        ("{to: 's3://ops/etcd', encrypt_to: [age1example]}", [], True),
+        ("{to: 's3://ops/etcd'}", ["--encrypt-to", "age1example"], True),
+        ("{to: 's3://ops/etcd'}", ["--to", "here"], True),
+    ],
+)
+def test_an_upload_needs_recipients_or_the_choice_of_none(
+    tmp_path: Path, monkeypatch, capsys, cluster: str, section: str, options: list[str], is_taken: bool
+) -> None:
+    monkeypatch.setattr("requorum.cli.backup._back_up", lambda *arguments: 0)
+    monkeypatch.setattr("requorum.remote.prepare.prepare_logins", lambda hosts: None)
+    (tmp_path / "p.yaml").write_text(f"cluster: p\n{cluster}\nbackup: {section}\n")
+    assert cli.main(["backup", "-i", str(tmp_path / "p.yaml"), *options]) == (0 if is_taken else 4)
+    lines = [line.strip() for line in capsys.readouterr().err.splitlines()]
+    assert ("encrypt_to: none" in lines) == ("encrypt_to: [age1...]" in lines) == (not is_taken)

@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+import pickle
+from types import SimpleNamespace
+
 import execnet
 import pytest
 
@@ -9,6 +12,7 @@ from requorum.common.decisions import UNDECIDED, Decisions
 from requorum.common.problems import Evidence, Problem
 from requorum.common.wording import LogAdvice
 from requorum.plugin.scheduling import runner
+from requorum.plugin.steps.failure import Failure
 
 GIVING_UP = [Decisions(survivor="a"), Decisions(lost=("a",)), Decisions(replace=("a",)), Decisions(accept_loss=True)]
 
@@ -37,5 +41,6 @@ def test_a_flag_that_gives_up_nothing_needs_no_evidence():
 
 def test_the_evidence_reaches_the_controller_from_a_worker():
     problem = Problem("code", "a", "It fails.", LogAdvice("Look."), Decisions(survivor="a"), Evidence.MISSING_DATA)
-    sent = execnet.dumps(runner._encode(problem))
-    assert runner._decode_problem(execnet.loads(sent)) == problem
+    attached = Failure("precondition", "nothing changed", "a", "It works.", problems=(problem,)), "No change."
+    sent = execnet.dumps(pickle.dumps(attached))
+    assert runner.failure_of(SimpleNamespace(requorum_failure=execnet.loads(sent))) == attached

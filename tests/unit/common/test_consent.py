@@ -22,6 +22,7 @@ FLAGS = {
     "--lost": Decisions(lost=(name(2),)),
     "--accept-failover": Decisions(accept_failover=True),
     "--accept-no-auth": Decisions(accept_no_auth=True),
+    "--accept-pause": Decisions(accept_pause=True),
     "--accept-difference": Decisions(differences=("v3",)),
 }
 KEYS = {"survivor:": FLAGS["--survivor"], "accept_loss:": FLAGS["--accept-loss"], "lost:": FLAGS["--lost"]}
@@ -31,7 +32,7 @@ BOTH_FLAGS = ["--survivor --accept-loss"]
 BOTH_ANYWHERE = [*BOTH_FLAGS, "--survivor accept_loss:", "--accept-loss survivor:", "survivor: accept_loss:"]
 ENOUGH = {
     LossKind.OTHER_HISTORY: BOTH_ANYWHERE,
-    LossKind.OTHER_HISTORY_IN_STATEFULSET: ["--survivor", REMEMBERED],
+    LossKind.HISTORY_BY_NAME: ["--survivor", REMEMBERED],
     LossKind.UNRELATED_CLUSTER: ["--accept-loss"],
     LossKind.NEWER_WAL: BOTH_ANYWHERE,
     LossKind.UNVERIFIED_VOTER: BOTH_ANYWHERE,
@@ -51,6 +52,7 @@ ENOUGH = {
     LossKind.SALVAGE_INSTEAD_OF_FORCE: BOTH_FLAGS,
     LossKind.REBUILD: ["--accept-loss", "accept_loss:"],
     LossKind.LOST_HOST: ["--lost", "lost:"],
+    LossKind.LEASES: ["--accept-pause"],
     LossKind.AUTHENTICATION: ["--accept-no-auth"],
     LossKind.FAILOVER: ["--accept-failover"],
     LossKind.DIFFERENCE: ["--accept-difference"],
@@ -147,10 +149,11 @@ READERS = {
     "requorum/hosts/diagnosis/remembered.py": "It recalls the flags of an interrupted run.",
     "requorum/cli/salvage.py": "It takes the flags from the command line.",
     "requorum/common/problems.py": "It judges the flags of our own advice.",
+    "requorum/plugin/screens/choice.py": "It chooses among our own advised commands.",
     "requorum/hosts/diagnosis/health.py": "It warns about a key that was left in the inventory.",
     "requorum/hosts/diagnosis/wording.py": "It says whether the flag or the key was used.",
 }
-ACCEPTANCES = {"accept_loss", "accept_failover", "accept_no_auth"}
+ACCEPTANCES = {"accept_loss", "accept_failover", "accept_no_auth", "accept_pause"}
 
 
 def reads_a_flag(node):

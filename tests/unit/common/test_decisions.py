@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from requorum.api import Verdict, check_verdict
+from requorum.api import Verdict
 from requorum.audit.journal.records import Mode, VerdictGiven
 from requorum.common import invocation
 from requorum.common.decisions import UNDECIDED, Decisions, parse_size
@@ -33,6 +33,7 @@ from requorum.hosts.procedures.registry import Procedures
 from requorum.hosts.recovery.run import Run
 from requorum.hosts.survey.authentication import LoginCheck
 from requorum.hosts.survey.surveyor import IdleHostError, ReprovisionedError
+from requorum.internal import check_verdict
 from requorum.inventory.decisions import DecisionError, resolve_decisions, with_decisions
 from requorum.inventory.model import Launching
 from requorum.remote import Remote
@@ -45,6 +46,7 @@ from tests.unit.builders import (
     data,
     emptied,
     healthy,
+    healthy_api,
     inventory,
     leaderless,
     member,
@@ -82,6 +84,7 @@ class FakeCluster:
                 error.has_no_definition = True
                 error.attempts = {**survey(*hosts), error.host: error}
                 error.host_remedy = error.advice
+                error.facts = HostWithoutMember(error.host, error.found, error.advice)
                 if self.are_settings_unknown:
                     error.question = Launching(settings={"name": f"of-{error.host}"})
                 raise error
@@ -271,6 +274,25 @@ def test_a_lost_host_that_responds_is_stopped_and_never_called_unreachable(clust
     said = [ending, members_table(run), confirmation, [entry.record for entry in run.journal.entries()]]
     assert "Unfenced" in str(confirmation)
     assert "unreachable" not in str(said).lower()
+
+
+def test_a_reset_node_is_told_to_join_or_to_leave_the_inventory(cluster: FakeCluster) -> None:
+    reset = HostWithoutMember(name(2), "no manifest", "Advice from the start.", is_reset_node=True)
+    run = cluster.examine(leaderless(0), unreachable(1), reset, blank=names(2), flags=Decisions(lost=names(1, 2)))
+    final = replace(run.current_diagnosis, joiners=())
+    *ways_back, retirement = describe_awaited(run, final, final.missing)
+    assert "kubeadm token create --print-join-command --certificate-key" in str(ways_back)
+    assert "Advice from the start" not in str(ways_back)
+    assert all(f"{host} (line {run.inventory.host(host).line})" in retirement for host in names(1, 2))
+
+
+@pytest.mark.parametrize("is_listed", [False, True])
+def test_a_blank_host_is_to_be_retired_once_it_has_no_member(cluster: FakeCluster, is_listed: bool) -> None:
+    listed = members(0, 1, 2) if is_listed else members(0, 1)
+    serving = [replace(healthy(n), api=healthy_api(n, listed)) for n in (0, 1)]
+    with pytest.raises(inspection.UnansweredError) as raised:
+        cluster.examine(*serving, HostWithoutMember(name(2), "no etcd", ""), blank=names(2))
+    assert ("remove its entry from the inventory" in raised.value.advice) != is_listed
 
 
 def test_a_host_that_came_back_is_not_lost_a_second_time(cluster: FakeCluster) -> None:

@@ -1,8 +1,7 @@
 """List the public interface of this checkout.
 
-To record a new release, run `python -m tests.unit.compat.interface` in a clean checkout of its commit, and save the output as
-tests/unit/compat/interfaces/COMMIT.json.
-When code moves, change this module. Never change a recorded file.
+interface.json has the part of this list that the manual of 0.9.0 shows. Remove an entry from that file only together with an
+upgrade step in the changelog.
 """
 
 from __future__ import annotations
@@ -11,7 +10,6 @@ import argparse
 import dataclasses
 import enum
 import inspect
-import json
 import re
 from collections.abc import Callable, Iterator
 from types import ModuleType, SimpleNamespace
@@ -26,44 +24,29 @@ from requorum.cli.commands import build_parser
 from requorum.cli.parser import USAGE_ERROR
 from requorum.inventory import hints
 from requorum.inventory import statefulset as statefulset_inventory
-from requorum.k3s import api as k3s_api
 from requorum.plugin import fixtures, hooks, outcome
-from requorum.statefulset import api as statefulset_api
 from tests.releases import PROJECT
 from tests.unit.docs.shipped_steps import DIRECTORIES, names_of
 
-APIS = {"": api, "statefulset ": statefulset_api, "k3s ": k3s_api}
-"""The modules that steps import, by the prefix of their two parts in a recorded file."""
-
 
 def interface() -> dict[str, Any]:
-    """Return the entries of each part of the interface, and under `signatures` the parameters of the API's functions."""
+    """Return the entries of each part of the interface."""
     parts = {
         "commands": _arguments(build_parser(), "requorum"),
         "pytest options": _arguments(_pytest_parser(), "pytest"),
         "lab commands": _arguments(lab.cli._parser(), "lab"),
         "exit codes": _exit_codes(),
         "inventory keys": _inventory_keys(),
-        # tests/unit/project/test_problem_codes.py holds this page equal to the codes in the source and the retired ones.
+        # tests/unit/project/test_problem_codes.py holds this page equal to the codes in the source.
         "problem codes": re.findall(
             r"^### ([a-z0-9-]+)$", (PROJECT / "docs/reference/problems.md").read_text("utf-8"), re.M
         ),
         "summary.json": _summary_fields(),
-        **{f"{prefix}api": _api_names(module) for prefix, module in APIS.items()},
+        "api": _api_names(api),
         "fixtures": [name for name, value in vars(fixtures).items() if type(value).__module__ == "_pytest.fixtures"],
         "steps": [f"{place} {number} {name}" for place in DIRECTORIES for number, name in names_of(place).items()],
     }
-    signatures = {f"{prefix}signatures": _signatures(module) for prefix, module in APIS.items()}
-    return {part: sorted(set(entries)) for part, entries in parts.items()} | signatures
-
-
-def _signatures(module: ModuleType) -> dict[str, str]:
-    signatures = {}
-    for name in sorted(module.__all__):
-        value = getattr(module, name)
-        if inspect.isfunction(value) or name in ("Problem", "action", "precondition", "postcondition"):
-            signatures[name] = parameters_of(value)
-    return signatures
+    return {part: sorted(set(entries)) for part, entries in parts.items()}
 
 
 def parameters_of(function: Callable[..., Any]) -> str:
@@ -140,11 +123,9 @@ def _summary_fields() -> Iterator[str]:
 
 
 def _api_names(module: ModuleType) -> Iterator[str]:
-    for name in module.__all__:
+    for name, value in vars(module).items():
+        if name.startswith("_"):
+            continue
         yield name
-        if isinstance(value := getattr(module, name), enum.EnumMeta):
+        if isinstance(value, enum.EnumMeta):
             yield from (f"{name}.{member}" for member in value.__members__)
-
-
-if __name__ == "__main__":
-    print(json.dumps(interface(), indent=1))

@@ -1,44 +1,38 @@
-"""The commands, options, keys, codes and names of a release still exist."""
+"""The commands, options, keys, codes and names that the manual of 0.9.0 shows still exist."""
 
 from __future__ import annotations
 
 import json
+import re
 from pathlib import Path
-from pkgutil import resolve_name
-from types import ModuleType
 from typing import Any
 
 import pytest
 
+from requorum import api
 from requorum.inventory import load
-from tests.releases import RELEASES, check_out
-from tests.unit.compat.interface import APIS, accepts_old_calls, interface, parameters_of
+from tests.releases import PROJECT, RELEASES, check_out
+from tests.unit.compat.interface import accepts_old_calls, interface, parameters_of
+
+RECORDED = json.loads(Path(__file__).with_name("interface.json").read_text(encoding="utf-8"))
 
 
-@pytest.fixture(params=RELEASES[1:])
-def recorded(request: pytest.FixtureRequest) -> dict[str, Any]:
-    return json.loads((Path(__file__).parent / f"interfaces/{request.param}.json").read_text(encoding="utf-8"))
+def test_nothing_is_removed_or_renumbered() -> None:
+    for part, entries in interface().items():
+        assert RECORDED[part]
+        assert [entry for entry in RECORDED[part] if entry not in entries] == [], part
 
 
-def test_nothing_is_removed_or_renumbered(recorded: dict[str, Any]) -> None:
-    today = interface()
-    parts = [part for part in sorted(recorded) if not part.endswith(("api", "signatures"))]
-    assert all(recorded[part] for part in parts)
-    assert [f"{part}: {entry}" for part in parts for entry in recorded[part] if entry not in today[part]] == []
+def test_the_api_has_only_names_that_the_manual_shows() -> None:
+    pages = [PROJECT / "docs/reference/step-api.md", PROJECT / "docs/reference/steps.md"]
+    manual = "".join(page.read_text(encoding="utf-8") for page in pages)
+    shown = set(re.findall(r"`(\w+)[`(]", manual))
+    assert {name for name in vars(api) if not name.startswith("_")} - shown == set()
 
 
-def test_the_api_has_its_names_and_accepts_the_same_calls(recorded: dict[str, Any]) -> None:
-    assert "api" in recorded
-    for prefix, module in APIS.items():
-        if f"{prefix}api" in recorded:
-            assert_compatible(module, recorded[f"{prefix}api"], recorded[f"{prefix}signatures"])
-
-
-def assert_compatible(module: ModuleType, names: list[str], signatures: dict[str, str]) -> None:
-    for name in names:  # An old name need not stay in `__all__`.
-        resolve_name(f"{module.__name__}:{name}")
-    pairs = {name: (old, parameters_of(getattr(module, name))) for name, old in signatures.items()}
-    assert {name: pair for name, pair in pairs.items() if not accepts_old_calls(*pair)} == {}
+@pytest.mark.parametrize(("name", "parameters"), RECORDED["signatures"].items())
+def test_the_api_accepts_the_same_calls(name: str, parameters: str) -> None:
+    assert accepts_old_calls(parameters, parameters_of(getattr(api, name)))
 
 
 @pytest.mark.parametrize("commit", RELEASES)

@@ -6,9 +6,8 @@ import re
 
 from tests.unit.docs.sources import PROJECT, SOURCE, anchors
 
-PAGES = sorted(
-    [*PROJECT.glob("*.md"), *PROJECT.glob("docs/**/*.md"), *PROJECT.glob("examples/*.md"), PROJECT / "tests/README.md"]
-)
+PATTERNS = ("*.md", "docs/**/*.md", "examples/*.md", "lab/README.md", "tests/README.md")
+PAGES = sorted(page for pattern in PATTERNS for page in PROJECT.glob(pattern))
 
 
 def test_links_between_pages_resolve() -> None:

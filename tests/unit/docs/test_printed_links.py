@@ -1,4 +1,4 @@
-"""The links that Requorum prints lead to an operator's page, and those that a release has printed keep working."""
+"""The links that Requorum prints lead to an operator's page."""
 
 from __future__ import annotations
 
@@ -6,33 +6,16 @@ import ast
 import posixpath
 import re
 import subprocess
-from pathlib import Path
 
 import pytest
 
 from tests import needs
-from tests.releases import RELEASES, check_out
 from tests.unit.docs.sources import PROJECT, anchor_of, anchors
 
 PROGRAM = ("requorum", "runbook", "checks")
 PROBLEM_CODES = "docs/reference/problems.md"
 LINK = re.compile(r"(?P<page>[\w./-]+\.md)\b(?:#(?P<anchor>[\w-]+)|['\")}]*, \*(?P<heading>[^*]+)\*)?")
 """Matches `page.md`, `page.md#anchor` and `page.md, *Heading*`."""
-ALREADY_GONE = {
-    "docs/ansible.md",
-    "docs/authentication.md",
-    "docs/certificates.md",
-    "docs/certificates.md#renewing-expired-certificates",
-    "docs/certificates.md#when-they-have-ended",
-    "docs/flannel.md",
-    "docs/incident-guide.md",
-    "docs/recover.md",
-    "docs/testing.md",
-    "docs/troubleshooting.md",
-    "docs/v2.md",
-    "docs/v2.md#where-v3-is-not-there",
-}
-"""The links of 0.1.0 and its preview, whose pages 0.2.0 moved into folders. Add nothing here."""
 
 
 def list_strings(source: str) -> list[str]:
@@ -64,11 +47,11 @@ def find_links(text: str, directory: str) -> set[str]:
     return links
 
 
-def find_printed_links(checkout: Path, files: list[str]) -> set[str]:
-    """Return the links that these files of a checkout can print."""
+def find_printed_links(files: list[str]) -> set[str]:
+    """Return the links that these files can print."""
     links = set()
     for file in files:
-        text = (checkout / file).read_text(encoding="utf-8")
+        text = (PROJECT / file).read_text(encoding="utf-8")
         if file == PROBLEM_CODES:
             # `explain` prints the links of an entry. The introduction is not printed.
             entries = text.partition("\n## ")[2]
@@ -81,15 +64,15 @@ def find_printed_links(checkout: Path, files: list[str]) -> set[str]:
     return links
 
 
-def list_files_with_links(*revision: str) -> list[str]:
-    """Return the program's files that name a page, in a commit or else in the working tree."""
+def list_files_with_links() -> list[str]:
+    """Return the program's files that name a page."""
     needs.require_program("git")
     patterns = [f"{folder}/*.{suffix}" for folder in PROGRAM for suffix in ("py", "j2")]
-    command = ["git", "grep", "-l", r"\.md\b", *revision, "--", *patterns, PROBLEM_CODES]
+    command = ["git", "grep", "-l", r"\.md\b", "--", *patterns, PROBLEM_CODES]
     result = subprocess.run(command, cwd=PROJECT, capture_output=True, text=True, check=False)
     if result.returncode != 0:
-        needs.skip_outside_ci(f"needs a clone with the full history ({result.stderr.strip()})")
-    return [line.rpartition(":")[2] for line in result.stdout.splitlines()]
+        needs.skip_outside_ci(f"needs a clone ({result.stderr.strip()})")
+    return result.stdout.splitlines()
 
 
 def is_broken(link: str) -> bool:
@@ -99,16 +82,8 @@ def is_broken(link: str) -> bool:
     return bool(anchor) and anchor not in anchors(PROJECT / page)
 
 
-@pytest.mark.parametrize("release", RELEASES)
-def test_the_links_that_a_release_has_printed_still_resolve(release: str, tmp_path: Path) -> None:
-    files = list_files_with_links(release)
-    links = find_printed_links(check_out(release, tmp_path, *files), files)
-    assert links
-    assert sorted(filter(is_broken, links - ALREADY_GONE)) == []
-
-
 def test_the_program_links_only_to_existing_pages_for_operators() -> None:
-    links = find_printed_links(PROJECT, list_files_with_links())
+    links = find_printed_links(list_files_with_links())
     assert "docs/guides/repairs.md#stopped-members" in links
     assert sorted(filter(is_broken, links)) == []
     assert sorted(link for link in links if link.startswith("docs/design/")) == []

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from dataclasses import replace
 from pathlib import Path
 
 from requorum.hosts.diagnosis.verdict.diagnose import diagnose
@@ -33,7 +34,7 @@ def test_the_table_has_the_steps_of_the_numbered_files() -> None:
 
 def test_an_ordinary_recovery_runs_those_steps_on_those_hosts(tmp_path: Path) -> None:
     run = Run("recovery", inventory(), tmp_path, "r1", "eve@desk", 1, ())
-    run.survey = survey(stopped(0), emptied(1), emptied(2))
+    run.survey = survey(replace(stopped(0), database_damage=None), emptied(1), emptied(2))
     run.diagnosis = diagnose(run.inventory, run.survey)
     selected = [(str(step.number), hosts) for step in steps_of("runbook") if (hosts := targets(run, step))]
     assert selected == [(number, HOSTS[hosts]) for _, number, _, hosts in ROWS]

@@ -5,7 +5,6 @@ To regenerate its table: python -m tests.unit.docs.test_step_table
 
 from __future__ import annotations
 
-import ast
 import inspect
 import os
 import re
@@ -85,14 +84,9 @@ def test_step_numbers_are_unique(directory: str) -> None:
 
 
 @pytest.mark.parametrize("path", FILES, ids=lambda path: f"{path.parent.name}/{path.name}")
-def test_a_file_lists_its_steps_in_order_and_imports_only_the_api(path: Path) -> None:
+def test_a_file_lists_its_steps_in_order(path: Path) -> None:
     numbers = [step.number for step in steps_in(path)]
     assert numbers == sorted(numbers)
-    nodes = list(ast.walk(ast.parse(path.read_text(encoding="utf-8"))))
-    imported = {node.module for node in nodes if isinstance(node, ast.ImportFrom)}
-    imported |= {alias.name for node in nodes if isinstance(node, ast.Import) for alias in node.names}
-    own_api = "requorum.api" if path.parent.parent == PROJECT else f"requorum.{path.parent.name}.api"
-    assert {name for name in imported if name.partition(".")[0] not in sys.stdlib_module_names} == {own_api}
 
 
 if __name__ == "__main__":

@@ -10,7 +10,7 @@ import pytest
 from requorum.etcd.config import env_file
 from requorum.etcd.config.env_file import FORCE_LINES, PATH
 from requorum.etcd.config.model import ConfigError
-from requorum.hosts.launchers.runtimes.container import Container
+from requorum.hosts.runtimes.container import Container
 from tests.unit.builders import parse_conf, parse_sourced
 
 INSTALLED = """\

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import re
+
 import pytest
 
 from requorum.common.parsing.file_secrets import redact_file
@@ -34,6 +36,7 @@ def values(conf: EtcdConfig) -> dict[str, str]:
         ("PodmanArgs=" + variables(" -e {}={}"), {}),
         ("EnvironmentFile=./etcd.env", {f"{FOLDER}/etcd.env": variables()}),
         ("Environment=ETCD_WAL_DIR=/old", {DROP_IN: f"[Container]\nEnvironment=\n{ENVIRONMENT}"}),
+        (f"Environment={' '.join(re.findall('ETCD_[A-Z_]+', ENVIRONMENT))}\n[Service]\n{ENVIRONMENT}", {}),
         (f"EnvironmentHost=true\n[Service]\n{ENVIRONMENT}", {}),
         (ENVIRONMENT.replace(CLUSTER, "${PEERS}") + "[Service]\nEnvironmentFile=/e", {"/e": f"PEERS={CLUSTER}\n"}),
     ],

@@ -51,7 +51,7 @@ def test_wal_matches_what_etcd_reported(version: str, member: str) -> None:
     assert log.last_index == status["raftIndex"] + (1 if is_leader else 0)
     assert status["raftIndex"] - 1 <= log.commit <= status["raftIndex"]
     if is_leader:
-        assert log.tail == reported["members"][member]["discarded"] == 1
+        assert log.last_index - log.commit == reported["members"][member]["discarded"] == 1
     assert not log.torn
     assert not log.stale
     assert not log.needs_more
@@ -233,7 +233,7 @@ def test_overwritten_entries_do_not_count() -> None:
     writer.entry(6, 2)
     writer.state(2, 5)
     log = writer.log()
-    assert (log.last_index, log.last_term, log.commit, log.tail) == (6, 2, 5, 1)
+    assert (log.last_index, log.last_term, log.commit, log.last_overwritten) == (6, 2, 5, 8)
     assert log.conf_changes == ()
 
 

@@ -17,7 +17,7 @@ from requorum.common.parsing.file_secrets import redact_env_file
 from requorum.common.parsing.unit_file import directives
 from requorum.common.text import visible
 from requorum.etcd.config import env_file
-from requorum.hosts.changes.files import EditFile, WriteFile
+from requorum.hosts.changes.files import WriteFile
 from requorum.hosts.clients.ansible import ini
 from requorum.hosts.clients.ansible.changes import EditLocalFile
 from requorum.hosts.clients.flannel import facts as flannel
@@ -95,7 +95,7 @@ def test_names_of_other_variables_stay() -> None:
 def test_yaml_file(plant: Plant, line: str) -> None:
     old = f"etcdClientInfo:\n  urls:\n  - https://a:2379\n  - https://b:2379\n{plant(line)}\n"
     new = old.replace("  - https://b:2379\n", "")
-    assert_clean(EditFile("h", config.PATH, new, old).describe(), "\n   - https://a:2379\n-  - https://b:2379\n")
+    assert_clean(WriteFile("h", config.PATH, new, old).describe(), "\n   - https://a:2379\n-  - https://b:2379\n")
     assert_clean(WriteFile("h", config.PATH, old).describe())
     assert_clean(EditLocalFile("h", "/hosts", old).describe())
     assert_clean(

@@ -76,14 +76,29 @@ def load_error(path: Path) -> InventoryError:
     [
         (b"", 1, "an empty file", "requorum init"),
         (b" \n\n", 1, "an empty file", "requorum init"),
-        (b"cluster: a\n\x7fELF\0\0", 2, "binary data", "right file"),
-        ("cluster: x\nuser: größe\n".encode("latin-1"), 2, "the byte 0xf6", "save the file as UTF-8"),
-        (b"cluster: a\xed\xa0\x80\n", 1, "the byte 0xed", "save the file as UTF-8"),
+        (b"cluster: a\n\0\0", 2, "binary data", "right file"),
+        ("cluster: x\nuser: größe\n".encode("latin-1"), 2, "a byte that is not UTF-8", "save the file as UTF-8"),
+        (b"cluster: a\xed\xa0\x80\n", 1, "a byte that is not UTF-8", "save the file as UTF-8"),
+        ("cluster: x\n# Zürich\n".encode("latin-1"), 2, "a byte that is not UTF-8", "save the file as UTF-8"),
+        ("cluster: x\n".encode("utf-16-le"), 1, "binary data", "save it as UTF-8"),
+        ("cluster: x\n".encode("utf-32"), 1, "binary data", "save it as UTF-8"),
         (b"cluster: a\nuser: \x1b[31m\n", 2, "a control character", "cat -A"),
         (b"[" * 5000, 1, "the limit of 100 levels", "write the fields out"),
         (b"# " + b"x" * (1 << 18), 1, "262146 bytes", "right file"),
     ],
-    ids=["empty", "blank", "binary", "latin-1", "surrogate", "control", "deep", "large"],
+    ids=[
+        "empty",
+        "blank",
+        "binary",
+        "latin-1",
+        "surrogate",
+        "comment",
+        "no mark",
+        "utf-32",
+        "control",
+        "deep",
+        "large",
+    ],
 )
 def test_a_file_that_is_not_yaml_is_rejected(tmp_path: Path, data: bytes, line: int, found: str, fix: str) -> None:
     path = tmp_path / "prod.yaml"
@@ -150,7 +165,7 @@ PUBLIC = KEY.public_key().public_bytes(Encoding.OpenSSH, PublicFormat.OpenSSH)
         (b" \n", "which is empty", "a key that the hosts accept"),
         (b"garbage\n", "no private key", "a key that the hosts accept"),
         (bytes(range(256)), "no private key", "a key that the hosts accept"),
-        (OPENSSH[:150], "or a damaged one", "a key that the hosts accept"),
+        (OPENSSH[:150], "or is damaged", "a key that the hosts accept"),
         (b"PuTTY-User-Key-File-3: ssh-ed25519\n", "a PuTTY key", "-O private-openssh"),
     ],
     ids=["public", "empty", "blank", "garbage", "binary", "truncated", "putty"],
@@ -212,7 +227,7 @@ def test_invisible_characters_in_names_are_listed(tmp_path: Path) -> None:
     assert [name.fix.partition(": ")[2].partition(";")[0] for name in names] == [
         "U+202E (RIGHT-TO-LEFT OVERRIDE)",
         "U+D800 (a lone surrogate)",
-        "U+0007 (a control character), U+0008 (a control character), U+200B (ZERO WIDTH SPACE), more",
+        "U+0007 (a control character), U+0008 (a control character), U+200B (ZERO WIDTH SPACE) and 1 more",
     ]
 
 

@@ -10,7 +10,7 @@ import pytest
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 
-from requorum.inventory import Backup, Etcd, EtcdHost, HostGroup, Inventory, PlainHost, Ssh, load
+from requorum.inventory import Backup, Etcd, EtcdHost, Inventory, PlainHost, Ssh, load
 
 GOOD = Path(__file__).parent / "good"
 EXAMPLES = Path(__file__).parents[3] / "inventories"
@@ -24,7 +24,7 @@ def test_defaults() -> None:
         sha256=hashlib.sha256(path.read_bytes()).hexdigest(),
         cluster="one",
         etcd=Etcd("auto", (host,), survivor=None, rejoin=None),
-        masters=None,
+        masters=(),
         ansible_inventory=None,
         backup=Backup(PurePosixPath("/backup"), fetch=True),
         confirm=True,
@@ -57,7 +57,7 @@ def test_yaml_of_every_kind() -> None:
 def test_a_colocated_master_uses_the_etcd_hosts_settings() -> None:
     inventory = load(GOOD / "masters.yaml")
     one = PlainHost("b.example.com", "2001:db8::2", Ssh("ops"))
-    assert inventory.masters == HostGroup((one, PlainHost("a.example.com", "192.0.2.1", Ssh("ops", 2222))))
+    assert inventory.masters == (one, PlainHost("a.example.com", "192.0.2.1", Ssh("ops", 2222)))
     assert inventory.master_names == ("b.example.com", "a.example.com")
     assert load(GOOD / "smallest.yaml").master_names == ()
 
@@ -66,8 +66,8 @@ def test_masters_and_nodes_may_be_client_only_hosts() -> None:
     inventory = load(GOOD / "apart.yaml")
     separate = PlainHost("m.example.com", "192.0.2.20", Ssh("ops", 2222))
     node = PlainHost("node-0.example.com", "node-0.example.com", Ssh("ops"))
-    assert inventory.masters == HostGroup((separate, PlainHost("b.example.com", "192.0.2.2", Ssh("ops"))))
-    assert inventory.nodes == HostGroup((node,))
+    assert inventory.masters == (separate, PlainHost("b.example.com", "192.0.2.2", Ssh("ops")))
+    assert inventory.nodes == (node,)
     assert inventory.client_hosts == (separate, node)
     assert inventory.client_host_names == ("m.example.com", "node-0.example.com")
     assert inventory.host_names == ("a.example.com", "b.example.com")

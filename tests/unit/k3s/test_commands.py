@@ -38,6 +38,12 @@ pytestmark = pytest.mark.slow
 
 
 class Servers(FakeK3s):
+    def connect(self):
+        inventory = super().connect()
+        if self.situation.restore:  # A bump would need a salvage and another plan before the commands.
+            inventory["etcd"]["bump_revision"] = False
+        return inventory
+
     def blocks(self, name):
         assert self.run.stage, self.run.diagnosis
         return [block.partition("\n")[2] for block in self.run.stage.blocks if block.startswith(f"On {name}, as root:")]
@@ -46,6 +52,7 @@ class Servers(FakeK3s):
         """Run the server's first block, and return its exit code."""
         script = self.blocks(name)[0].replace("/backup", f"{self.directory}/backup")
         script = script.replace("/run/systemd/system", str(self.directory))
+        script = script.replace("/run/requorum-reset.sh", f"{self.directory}/requorum-reset.sh")
         prelude = f'systemctl() {{ echo "$*" >> {self.directory}/calls; }}\n{functions}\n'
         return subprocess.run(["bash", "-c", prelude + script], check=False).returncode
 
@@ -299,7 +306,7 @@ systemctl() {{
     received = (root / "received").read_text().splitlines()
     assert received[0] == "hush2"
     assert received[-5:-1] == ["--agent-token=hush 1", "--server=", "--etcd-s3=false", "--cluster-reset"]
-    assert not reset_unit.exists()
+    assert not list(servers.directory.glob("requorum-reset.*"))
     assert ("start --no-block" in (servers.directory / "calls").read_text()) == has_succeeded
     assert "server: https://192.0.2.1:6443" in (root / "config.yaml.d/zz-requorum-server.yaml").read_text()
     servers.recover()
@@ -321,7 +328,7 @@ systemctl() {{
     assert servers.paste("etcd-0", functions) != 0
     calls = (servers.directory / "calls").read_text().splitlines()
     assert calls[-3:] == ["start requorum-reset.service", "stop requorum-reset.service", "daemon-reload"]
-    assert not (servers.directory / "requorum-reset.service").exists()
+    assert not list(servers.directory.glob("requorum-reset.*"))
 
 
 def test_the_advised_quota_overrides_that_of_an_earlier_repair(servers_in):

@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 from contextlib import ExitStack
 from dataclasses import replace
+from datetime import datetime, timedelta, timezone
 from types import SimpleNamespace
 
 import pytest
@@ -244,13 +245,15 @@ def test_the_snapshot_before_a_rejoin_names_an_unusual_port(facts, version, port
 
 
 def test_a_bump_hides_no_write_and_must_clear_an_earlier_bump():
+    made_at = datetime(2026, 1, 1, 2, tzinfo=timezone.utc)
     bumped = Given(SimpleNamespace(revision=MARGIN + 10, last_record=10), None, is_plain=True)
     assert bumped.unbumped_revision == 10
-    assert bumped.is_bumped_above(20)
-    assert not bumped.is_bumped_above(MARGIN + 5)
+    assert bumped.is_bumped_above(20, made_at)
+    assert not bumped.is_bumped_above(MARGIN + 10, made_at)
+    assert not bumped.is_bumped_above(20, made_at + timedelta(days=1)), "it may have been restored since"
     written_since = Given(SimpleNamespace(revision=MARGIN + 11, last_record=MARGIN + 11), None, is_plain=True)
     assert written_since.unbumped_revision == MARGIN + 11
-    assert not written_since.is_bumped_above(20)
+    assert not written_since.is_bumped_above(20, made_at)
 
 
 @pytest.mark.parametrize(("join_url", "codes"), [("https://etcd-0.peers:6443", []), ("", ["data-no-space"])])

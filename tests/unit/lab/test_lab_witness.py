@@ -1,4 +1,4 @@
-"""Each rule of the witness can fail. The cluster is a fake here; tests/rehearsal/test_witness.py uses real ones."""
+"""Each rule of the witness can fail. The cluster is a fake here; tests/rehearsal/lab/test_witness.py uses real ones."""
 
 from __future__ import annotations
 
@@ -14,12 +14,13 @@ import pytest
 
 from lab import LabError, wait
 from lab.client import KeyValue
-from lab.witness import Run, Witness, WitnessError, changes, judge, load
+from lab.witness import Run, Witness, WitnessError, changes, judge, lease, load
 from lab.witness.account import Seen, judge_account
 from requorum.hosts.procedures.restart_order import PAUSE_NOTICE
 from tests.unit.lab.stated_losses import UNKNOWN, counted, in_period
 
 OLD_KEY = b"/shop/old"
+LEASED_KEY = lease.KEY.encode()
 OLD_VALUE = b"value 1 0123456789abcdef"
 
 
@@ -53,7 +54,10 @@ class FakeCluster:
     def healthy(self):
         return True
 
-    def put(self, key, value):
+    def grant(self, seconds):
+        return 7
+
+    def put(self, key, value, lease=0):
         with self.lock:
             self.revision += 1
             self.keys[key] = KeyValue(value, self.revision, self.revision, 1)
@@ -69,7 +73,10 @@ class FakeCluster:
     def call(self, path, **fields):
         if path == "/kv/deleterange":
             return self.keys.pop(base64.b64decode(fields["key"]))
+        if path == "/kv/lease/revoke":
+            return self.keys.pop(LEASED_KEY, None)
         answers = {
+            "/lease/keepalive": {"result": {}},
             "/auth/user/list": {"users": self.users},
             "/auth/user/get": {},
             "/auth/role/list": {},
@@ -99,12 +106,32 @@ def watch(witness, act, *arguments, exit=0, output=""):
 
 
 def lose_own_writes(cluster):
-    cluster.keys = {OLD_KEY: cluster.keys[OLD_KEY]}
+    cluster.keys = {key: value for key, value in cluster.keys.items() if key in (OLD_KEY, LEASED_KEY)}
 
 
 def test_a_harmless_run_passes(cluster):
     watch(Witness(cluster), lambda: None)
     assert len(cluster.keys) == 3
+
+
+def test_the_short_lease_expires(cluster):
+    with pytest.raises(WitnessError, match="lease has expired"):
+        watch(Witness(cluster), lambda: cluster.keys.pop(LEASED_KEY))
+
+
+@pytest.mark.parametrize(
+    ("arguments", "output"), [(["--accept-pause"], ""), ([], PAUSE_NOTICE), ([], "The cluster will be stopped")]
+)
+def test_the_lease_may_expire_in_an_announced_pause(cluster, arguments, output):
+    watch(Witness(cluster), lambda: cluster.keys.pop(LEASED_KEY), *arguments, output=output)
+    assert LEASED_KEY not in cluster.keys
+
+
+def test_no_lease_is_expected_of_a_cluster_that_did_not_serve(cluster):
+    witness = Witness(cluster)
+    cluster.down = {"etcd-0", "etcd-1"}
+    watch(witness, cluster.down.clear)
+    assert LEASED_KEY not in cluster.keys
 
 
 @pytest.mark.parametrize("exit", [0, 1, -9])

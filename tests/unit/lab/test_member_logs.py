@@ -8,7 +8,7 @@ import pytest
 
 from lab import LabError
 from lab.statefulset import Etcd
-from tests.rehearsal import member_logs
+from tests.rehearsal.helpers import member_logs
 
 
 @pytest.fixture

@@ -10,7 +10,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from requorum.api import NO_CERTIFICATES, check_verdict, postcondition, require
+from requorum.api import postcondition, require
 from requorum.audit.journal.records import (
     ChangeEnded,
     ChangeIntended,
@@ -29,13 +29,14 @@ from requorum.hosts.diagnosis.verdict.diagnose import diagnose
 from requorum.hosts.diagnosis.verdict.result import HostDiagnosis
 from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.recovery.run import Run
+from requorum.internal import NO_CERTIFICATES, check_verdict
 from requorum.plugin import controller
 from requorum.plugin.cluster import cluster_of
 from requorum.plugin.outcome import NEVER_WRITTEN_WARNING, describe_step_changes, outcome
 from requorum.plugin.output.layout import flatten
 from requorum.plugin.screens.next_step import Stop, with_next_step
 from requorum.plugin.steps.failure import Failure, StepFailedError
-from requorum.plugin.steps.step import StepContext, note, set_current_step
+from requorum.plugin.steps.step import StepContext, note, set_current_step, skip_comparison
 from requorum.run.unknown import UnreachableHost
 from requorum.run.verdict import Verdict
 from requorum.statefulset.cluster import StatefulSetCluster
@@ -276,6 +277,27 @@ def test_skipped_checks_are_not_claimed_as_passed(tmp_path: Path, first: StepOut
     current.journal.add(StepEnded("test_20[a]", "a", "skipped", "the file is encrypted"))
     ended = outcome(current, current.diagnosis, stopped=False)
     assert (ended.exit, flatten(ended.answer)) == (code, f"{expected} Nothing was changed.")
+
+
+def test_checks_that_could_not_compare_the_members_do_not_succeed(tmp_path: Path) -> None:
+    current = replace(run(tmp_path, Verdict.HEALTHY), mode="checks")
+    with pytest.raises(pytest.skip.Exception) as skipped:
+        skip_comparison("the history was compacted")
+    current.journal.add(StepEnded("test_10[a]", "a", "passed", ""))
+    current.journal.add(StepEnded("test_14[a]", "a", "skipped", str(skipped.value)))
+    ended = outcome(current, current.diagnosis, stopped=False)
+    assert ended.exit == 5
+    assert "it is unknown whether the members have the same data" in ended.answer
+
+
+@pytest.mark.parametrize(
+    "diagnosis", [HostDiagnosis(Verdict.DEGRADED, ()), HostDiagnosis(Verdict.HEALTHY, (), missing=(name(2),))]
+)
+def test_no_check_that_is_skipped_beside_a_fault_passes(tmp_path: Path, diagnosis: HostDiagnosis) -> None:
+    current = replace(run(tmp_path, Verdict.HEALTHY), mode="checks", diagnosis=diagnosis)
+    current.journal.add(StepEnded("test_10[a]", "a", "passed", ""))
+    current.journal.add(StepEnded("test_10[b]", "b", "skipped", "for any reason"))
+    assert outcome(current, None, stopped=False).exit == 5
 
 
 def test_a_check_that_does_not_apply_is_not_called_incomplete(tmp_path: Path) -> None:

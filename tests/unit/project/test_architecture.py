@@ -28,10 +28,8 @@ PURE = (
     "offline/logs",
     "hosts/facts",
     "hosts/diagnosis",
-    "hosts/launchers/facts",
-    "hosts/launchers/containers",
-    "hosts/launchers/kinds",
-    "hosts/launchers/runtimes",
+    "hosts/launchers",
+    "hosts/runtimes",
     "hosts/operations",
 )
 DOES_IO = {
@@ -92,10 +90,14 @@ def test_only_the_executor_applies_changes() -> None:
     assert users == [PROJECT / "requorum/run/executor.py"]
 
 
-def test_steps_and_checks_import_only_the_api() -> None:
+def test_steps_and_checks_import_only_the_modules_that_are_meant_for_them() -> None:
     for path in files("runbook", "checks"):
-        api = f"requorum.{path.parent.name}.api" if path.parent.name in ("statefulset", "k3s") else "requorum.api"
-        assert {name for name in imports(path) if name.partition(".")[0] not in sys.stdlib_module_names} <= {api}, path
+        if path.parent.name in ("statefulset", "k3s"):
+            allowed = {f"requorum.{path.parent.name}.internal"}
+        else:
+            allowed = {"requorum.api", "requorum.internal"}
+        imported = {name for name in imports(path) if name.partition(".")[0] not in sys.stdlib_module_names}
+        assert imported <= allowed, path
 
 
 def test_the_diagnosis_is_independent_of_platform_and_configuration_file() -> None:
@@ -152,10 +154,6 @@ def test_the_files_of_the_plugin_have_no_import_cycle() -> None:
     assert find_import_cycle(PROJECT, files("requorum/plugin")) == []
 
 
-def test_the_facts_of_hosts_have_no_import_cycle() -> None:
-    assert find_import_cycle(PROJECT, files("requorum/hosts/facts", "requorum/hosts/launchers")) == []
-
-
 def test_only_the_register_names_a_deployment_in_the_core() -> None:
     """import-linter does not see a module or a shell script that is loaded by its name."""
     deployment = re.compile(r"requorum\.(hosts|statefulset|k3s|api)\b|(hosts|statefulset|k3s)/.*\.sh$")
@@ -184,7 +182,7 @@ def test_no_module_of_hosts_loads_a_shell_script_from_a_higher_layer() -> None:
     depths = {}
     for depth, layer in enumerate(re.findall(r'(?m)^ +"(.+)",$', contract.partition("\n]")[0])):
         for package in layer.split(" | "):
-            depths[f"hosts/{package.replace('.', '/')}"] = depth
+            depths[f"hosts/{package}"] = depth
 
     def find_layer(path: str) -> str:
         return next(layer for layer in depths if path.startswith((f"{layer}/", f"{layer}.py")))
@@ -193,7 +191,7 @@ def test_no_module_of_hosts_loads_a_shell_script_from_a_higher_layer() -> None:
     for path in files("requorum/hosts"):
         for script in re.findall(r"""["'](hosts/[\w/]+\.sh)["']""", path.read_text("utf-8")):
             loads.add((find_layer(str(path.relative_to(PROJECT / "requorum"))), find_layer(script)))
-    assert ("hosts/launchers/scripts", "hosts/changes") in loads
+    assert ("hosts/procedures", "hosts/changes") in loads
     assert [(user, owner) for user, owner in loads if user != owner and depths[owner] <= depths[user]] == []
 
 
@@ -283,12 +281,10 @@ DETECTION = {
     for name in ("facts/runtime", "facts/service", "containers/pod", "facts/discovery", "facts/resolve")
 }
 RUNTIME_IDENTITY = re.compile(
-    r"(runtime\.kind|\.uses_image|\.profile|unit\.pod|\bis_kubeadm\w*)$"
+    r"(runtime\.kind|\.profile|unit\.pod|\bis_kubeadm\w*)$"
     r"|^(isinstance|type)\(.*(advisor|runtime|\b(UnitSource|ManifestSource|EnvFile)\b)"
 )
-IMPLEMENTATIONS = re.compile(
-    r"requorum\.hosts\.launchers\.runtimes\.(?!(base|registry|image_tools|static_pod(\.probe)?)$)"
-)
+IMPLEMENTATIONS = re.compile(r"requorum\.hosts\.runtimes\.(?!(base|registry|image_tools|static_pod(\.probe)?)$)")
 
 
 def runtime_questions(source: str) -> list[str]:
@@ -315,14 +311,13 @@ def runtime_questions(source: str) -> list[str]:
     [
         "facts.unit.runtime.kind",
         "kind == 'static-pod'",
-        "runtime.uses_image",
         "runtime.profile.manifest",
         "facts.unit.pod is None",
         "map(is_kubeadm, hosts)",
         "facts.advisor.name in names",
         "isinstance(facts.advisor, Pod)",
         "isinstance(source, ManifestSource)",
-        "from requorum.hosts.launchers.runtimes.container import Container",
+        "from requorum.hosts.runtimes.container import Container",
     ],
 )
 def test_a_question_about_the_runtime_is_recognized(source: str) -> None:
@@ -334,18 +329,17 @@ def test_only_detection_and_the_runtimes_ask_which_runtime_a_host_has() -> None:
     found = {
         (name, question)
         for path in files("requorum", "runbook", "checks")
-        if (name := str(path.relative_to(PROJECT))) not in DETECTION
-        and not name.startswith("requorum/hosts/launchers/runtimes/")
+        if (name := str(path.relative_to(PROJECT))) not in DETECTION and not name.startswith("requorum/hosts/runtimes/")
         for question in runtime_questions(path.read_text(encoding="utf-8"))
     }
     assert sorted(found) == []
 
 
-def test_only_the_folder_of_launchers_branches_on_the_runtime_in_the_shell() -> None:
+def test_only_launchers_and_runtimes_branch_on_the_runtime_in_the_shell() -> None:
     branch = re.compile(r"\$profile\b|\$kind\"? [!=]+ (service|container|static-pod)")
     paths = [*files("requorum"), *(PROJECT / "requorum").rglob("*.sh")]
     branching = {path.relative_to(PROJECT).parts[:3] for path in paths if branch.search(path.read_text("utf-8"))}
-    assert branching == {("requorum", "hosts", "launchers")}
+    assert branching == {("requorum", "hosts", "launchers"), ("requorum", "hosts", "runtimes")}
 
 
 def test_every_imported_distribution_is_declared() -> None:

@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.draw import TESTS_PER_FILE, draw
+from tests.draw import LENGTH, SEED, TESTS_PER_FILE, draw
 from tests.releases import PROJECT
 
 HUGE_FILE = [f"test_huge.py::test_case[{number}]" for number in range(100)]
@@ -30,6 +30,13 @@ def test_a_new_test_leaves_the_draw_of_the_other_files_alone() -> None:
     assert drawn == draw(NODE_IDS, "a")
 
 
+def test_a_new_test_displaces_at_most_one_of_its_file() -> None:
+    for seed in "abcdef":
+        before = set(draw(HUGE_FILE, seed))
+        after = set(draw([*HUGE_FILE, "test_huge.py::test_added"], seed))
+        assert after - before <= {"test_huge.py::test_added"}
+
+
 def test_every_test_can_come_first_and_a_huge_file_leaves_room() -> None:
     times_first = Counter(draw(NODE_IDS, str(seed))[0] for seed in range(2000))
     assert set(times_first) == set(NODE_IDS)
@@ -42,18 +49,27 @@ def test_a_few_tests_of_a_file_run_in_a_row() -> None:
     assert positions == list(range(positions[0], positions[0] + TESTS_PER_FILE))
 
 
-def run_draw(directory: Path, source: str, minutes: str = "5") -> subprocess.CompletedProcess[str]:
+def run_draw(directory: Path, source: str, minutes: str = "5", seed: str = "seven") -> subprocess.CompletedProcess[str]:
     (directory / "test_drawn.py").write_text(f"import pytest\n{source}\n")
     variables = {
         "PYTHONPATH": str(PROJECT),
         "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1",
-        "REQUORUM_DRAW": "seven",
+        "REQUORUM_DRAW": seed,
         "REQUORUM_MINUTES": minutes,
     }
     command = [sys.executable, "-m", "pytest", "-p", "tests.draw", "-m", "not on_request"]
     return subprocess.run(
         command, cwd=directory, env=os.environ | variables, capture_output=True, text=True, timeout=60, check=False
     )
+
+
+def test_the_repository_decides_the_seed_and_the_length(tmp_path: Path) -> None:
+    for number in range(LENGTH + 5):
+        (tmp_path / f"test_{number}.py").write_text("def test_good(): pass")
+    stored = run_draw(tmp_path, "", minutes="", seed="")
+    assert f"    REQUORUM_DRAW={SEED} tox -e rotating\n" in stored.stdout
+    assert f" {LENGTH} passed" in stored.stdout
+    assert f" {LENGTH + 5} passed" in run_draw(tmp_path, "").stdout
 
 
 def test_a_failure_names_the_test_and_the_seed(tmp_path: Path) -> None:

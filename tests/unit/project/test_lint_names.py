@@ -25,7 +25,6 @@ def test_a_vague_name_is_rejected(source, name):
     "source",
     [
         "def fail(expected, *, found): raise Error(expected=expected, found=found)",
-        "def expiring_members(found): return found.members",
         "class Marker:\n    found: str = ''",
     ],
 )

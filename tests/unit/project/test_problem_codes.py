@@ -74,10 +74,8 @@ def test_every_entry_has_a_kind_that_the_page_defines() -> None:
     assert "manual" not in defined
 
 
-def test_a_documented_code_is_either_in_the_source_or_retired(offers: set[tuple[str, str]]) -> None:
-    assert {code for code, _ in offers} == set(KINDS) - of_kind("retired")
-    retired = PAGE.read_text(encoding="utf-8").split("\n## Retired codes\n")[1]
-    assert set(re.findall(r"^### (.+)", retired, re.M)) == of_kind("retired")
+def test_a_documented_code_is_in_the_source(offers: set[tuple[str, str]]) -> None:
+    assert {code for code, _ in offers} == set(KINDS)
 
 
 def test_a_decision_offers_flags_or_a_command(offers: set[tuple[str, str]]) -> None:
@@ -111,7 +109,7 @@ def codes_in(source: str) -> set[str]:
 
 
 def test_every_code_appears_in_a_test() -> None:
-    codes = set(KINDS) - of_kind("retired")
+    codes = set(KINDS)
     assert codes
     for directory in ("unit", "plugin"):
         for path in (TESTS / directory).rglob("*.py"):  # A shared helper may have the assertion.

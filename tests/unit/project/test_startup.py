@@ -14,13 +14,11 @@ from pkgutil import resolve_name
 
 import pytest
 
-from requorum import api
+from requorum import internal
 from requorum.common import imports
-from requorum.hosts.launchers.runtimes.base import Runtime
-from requorum.hosts.launchers.runtimes.registry import RUNTIMES
-from requorum.k3s import api as k3s_api
-from requorum.plugin.deployments import OF_A_HOST, OF_THE_RUN
-from requorum.statefulset import api as statefulset_api
+from requorum.hosts.runtimes.base import Runtime
+from requorum.hosts.runtimes.registry import RUNTIMES
+from requorum.plugin.deployments import OF_THE_RUN
 
 pytestmark = pytest.mark.pythons
 
@@ -68,10 +66,10 @@ UNNEEDED = (
     "hosts.clients.kubernetes.operations",
     "hosts.clients.openshift.fixture",
     "hosts.clients.openshift.operations",
-    "hosts.launchers.runtimes.compose",
-    "hosts.launchers.runtimes.container",
-    "hosts.launchers.runtimes.static_pod.kubeadm",
-    "hosts.launchers.runtimes.static_pod.runtime",
+    "hosts.runtimes.compose",
+    "hosts.runtimes.container",
+    "hosts.runtimes.static_pod.kubeadm",
+    "hosts.runtimes.static_pod.runtime",
     "hosts.procedures.backup",
     "hosts.procedures.restore.fixture",
     "hosts.procedures.restore.salvage.replayer",
@@ -91,7 +89,7 @@ def test_a_plain_recovery_imports_no_subject_that_it_does_not_need(tmp_path: Pat
     command = [sys.executable, "-c", PLAIN_RECOVERY, str(tmp_path)]
     imported = subprocess.run(command, cwd=PROJECT, stdout=subprocess.PIPE, text=True, check=True).stdout.split()
     unneeded = [import_module(f"requorum.{name}").__name__ for name in UNNEEDED]  # a renamed module must not pass
-    assert "requorum.hosts.launchers.runtimes.systemd" in imported
+    assert "requorum.hosts.runtimes.systemd" in imported
     assert [name for name in (*unneeded, "jinja2") if name in imported] == []
     assert [name for name in imported if "statefulset" in name] == []
 
@@ -115,19 +113,18 @@ def test_every_import_within_a_function_resolves() -> None:
 
 
 def test_every_name_that_is_imported_on_use_resolves() -> None:
-    assert all(getattr(api, name).__name__ == name for name in api._SUBJECTS)
+    assert all(getattr(internal, name).__name__ == name for name in internal._SUBJECTS)
     assert all(Runtime in resolve_name(place).__mro__ for place in RUNTIMES.values())
-    for place in (OF_A_HOST | OF_THE_RUN).values():
-        exporter = {"statefulset": statefulset_api, "k3s": k3s_api}.get(place.split(".")[1], api)
-        assert resolve_name(place) is getattr(exporter, place.partition(":")[2])
-    assert not hasattr(api, "Missing")
+    for place in OF_THE_RUN.values():
+        assert isinstance(resolve_name(place), type)
+    assert not hasattr(internal, "Missing")
 
 
 def test_steps_get_the_names_that_the_type_checker_sees() -> None:
-    [block] = [node for node in ast.parse(Path(api.__file__).read_bytes()).body if isinstance(node, ast.If)]
+    [block] = [node for node in ast.parse(Path(internal.__file__).read_bytes()).body if isinstance(node, ast.If)]
     typed = {one.asname or one.name: f"{node.module}.{one.name}" for node in block.body for one in node.names}
-    assert typed.keys() == api._SUBJECTS.keys()
-    assert all(getattr(api, name) is resolve_name(place) for name, place in typed.items())
+    assert typed.keys() == internal._SUBJECTS.keys()
+    assert all(getattr(internal, name) is resolve_name(place) for name, place in typed.items())
 
 
 def test_garbage_collection_is_suspended_only_within_the_block(monkeypatch: pytest.MonkeyPatch) -> None:

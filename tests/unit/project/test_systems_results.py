@@ -7,9 +7,9 @@ from pathlib import Path
 import pytest
 
 from lab import Spec
-from tests.rehearsal import systems_results
+from tests.rehearsal.helpers import systems_results
 
-TEST = "tests/rehearsal/test_runtimes.py::test_hosts_back_empty[external-bookworm]"
+TEST = "tests/rehearsal/launchers/test_runtimes.py::test_hosts_back_empty[external-bookworm]"
 
 
 def test_only_a_latest_pass_with_the_same_code_counts(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

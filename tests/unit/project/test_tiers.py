@@ -33,15 +33,17 @@ sys.exit(pytest.main(["tests", "--collect-only", "--strict-markers", "-qq"], plu
 """
 
 ALWAYS_REHEARSED = {
-    "a forced start": "test_recovery.py::test_the_survivor_was_rebooted",
-    "the installed command": "test_recovery.py::test_two_of_three_lose_power_and_data",
-    "a resume": "test_kill_matrix.py::test_rerun_recovers_after_a_fault",
-    "an abort": "test_abort.py::test_abort_restores_the_original_state",
-    "a restore": "test_restore.py::test_backup_total_loss_and_restore",
-    "RHEL 7": "test_rhel7.py::test_init_check_and_a_recovery",
-    "kubeadm": "test_kubeadm.py::test_two_of_three_nodes_lose_power_and_data_under_load",
+    "a forced start": "recovery/test_recovery.py::test_the_survivor_was_rebooted",
+    "the installed command": "recovery/test_recovery.py::test_two_of_three_lose_power_and_data",
+    "a resume": "interruptions/test_kill_matrix.py::test_rerun_recovers_after_a_fault",
+    "an abort": "recovery/test_abort.py::test_abort_restores_the_original_state",
+    "a restore": "backups/test_restore.py::test_backup_total_loss_and_restore",
+    "RHEL 7": "hosts/test_rhel7.py::test_init_check_and_a_recovery",
+    "kubeadm": "kubernetes/test_kubeadm.py::test_two_of_three_nodes_lose_power_and_data_under_load",
     "a replacement and a rebuild in a StatefulSet": "statefulset/test_recovery.py::test_a_replacement_and_a_rebuild",
-    "the newest release": f"test_compatibility.py::test_a_recovery_that_the_release_began_is_resumed[{RELEASES[-1]}]",
+    "the newest release": (
+        f"releases/test_compatibility.py::test_a_recovery_that_the_release_began_is_resumed[{RELEASES[-1]}]"
+    ),
 }
 
 

@@ -1,6 +1,6 @@
 """A fake SSH server for password logins, which a real sshd checks only against the machine's accounts.
 
-It refuses every key and every session. tests/rehearsal/test_passwords.py uses the real sshd.
+It refuses every key and every session. tests/rehearsal/hosts/test_passwords.py uses the real sshd.
 """
 
 from __future__ import annotations

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from requorum.inventory import EtcdAuth
-from requorum.remote import CommandEnded, Remote, script
+from requorum.remote import CommandEnded, Remote, credentials, script
 from requorum.remote.credentials import CredentialsError
 from requorum.remote.etcd_login import EtcdLogin, collect_passwords
 
@@ -47,8 +47,13 @@ def test_the_password_is_in_no_command_line_and_is_not_exported(logged_in: Remot
 
 @pytest.mark.parametrize(
     ("content", "message"),
-    [(None, "cannot be read"), (b"\n", "is empty"), (b"hunter2\nmore", "one short line")],
-    ids=["missing", "empty", "lines"],
+    [
+        (None, "cannot be read"),
+        (b"\n", "is empty"),
+        (b"hunter2\nmore", "one short line"),
+        (b"hunter2\xe4", "save the file as UTF-8"),
+    ],
+    ids=["missing", "empty", "lines", "latin-1"],
 )
 def test_an_unusable_file(tmp_path: Path, content: bytes | None, message: str) -> None:
     if content is not None:
@@ -56,6 +61,14 @@ def test_an_unusable_file(tmp_path: Path, content: bytes | None, message: str) -
     with pytest.raises(CredentialsError, match=message) as caught:
         collect_passwords([EtcdAuth(password_file=tmp_path / "pw")])
     assert "hunter2" not in str(caught.value)
+
+
+@pytest.mark.parametrize("codec", ["utf-8", "utf-8-sig", "utf-16"])
+def test_a_password_file_from_windows(tmp_path: Path, codec: str) -> None:
+    (tmp_path / "pw").write_bytes("größe 2\r\n".encode(codec))
+    auth = EtcdAuth(password_file=tmp_path / "pw")
+    collect_passwords([auth])
+    assert credentials.current().etcd_passwords[auth.password_source] == "größe 2".encode()
 
 
 @pytest.mark.parametrize(("name", "shown"), [("UNSET_PASSWORD", "UNSET_PASSWORD"), ("hunter2", "NAME")])

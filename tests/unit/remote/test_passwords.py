@@ -14,6 +14,7 @@ from requorum.inventory import EtcdHost
 from requorum.remote import CommandEnded, LoginRefusedError, Remote, SudoRefusedError, UnknownHostKeyError, credentials
 from requorum.remote import script as wire
 from requorum.remote.credentials import CredentialsError
+from requorum.remote.errors import UnreachableError
 from tests.unit.remote.loopback_sshd import Sshd, Start, keygen
 from tests.unit.remote.password_server import PASSWORD, PasswordServer, password_server
 from tests.unit.remote.sudo_passwords import SUDO_ASKS, SUDO_DOES_NOT_ASK, give, with_sudo
@@ -35,6 +36,25 @@ def test_password_login(server: PasswordServer, connect_to: Connect, methods: st
     server.methods = methods
     give(PASSWORD)
     connect_to(server.host()).connect()
+    assert server.received == [PASSWORD]
+
+
+@pytest.mark.parametrize("methods", METHODS)
+def test_a_jump_host_gets_only_its_own_password(
+    server: PasswordServer, connect_to: Connect, monkeypatch: pytest.MonkeyPatch, methods: str
+) -> None:
+    server.methods = methods
+    host = server.host()
+    host = replace(host, ssh=replace(host.ssh, jump_host=f"ops@127.0.0.1:{server.port}"))
+    give("for the hosts")
+    with pytest.raises(LoginRefusedError, match="export REQUORUM_JUMP_PASSWORD"):
+        connect_to(host).connect()
+    assert server.received == []
+
+    monkeypatch.setenv("REQUORUM_JUMP_PASSWORD", PASSWORD)
+    credentials.collect()
+    with pytest.raises(UnreachableError, match="jump host cannot reach"):  # This server forwards nothing.
+        connect_to(host).connect()
     assert server.received == [PASSWORD]
 
 

@@ -28,6 +28,7 @@ from requorum.remote import (
 )
 from requorum.remote import script as wire
 from requorum.remote.connection import open_session
+from requorum.remote.errors import LoginShellError
 from tests.unit.remote.fake_commands import DROP_CONNECTION, FAKE_SUDO, SUDO_ALLOWS
 from tests.unit.remote.loopback_sshd import NAME, Sshd, Start, becomes_true
 
@@ -325,7 +326,7 @@ def test_a_nologin_shell_is_reported(start_sshd: Start, connect_to: Connect) -> 
     remote = connect_to(start_sshd(force="echo This account is currently not available.; exit 1").host())
     with pytest.raises(RemoteError, match="This account is currently not available") as caught:
         remote.run("true")
-    assert type(caught.value) is RemoteError
+    assert type(caught.value) is LoginShellError
 
 
 def test_undeclared_output_is_not_reported(remote: Remote, reported: list[CommandEnded]) -> None:
@@ -366,12 +367,13 @@ def test_errors_survive_pickling() -> None:
 
 
 @pytest.mark.parametrize("shell", ["fish", "tcsh"])
-def test_a_login_shell_that_is_not_posix_is_named(start_sshd: Start, connect_to: Connect, shell: str) -> None:
-    """Like fish, the fake rejects one expansion, and quotes the command. That text mentions sudo, which is not at fault."""
+def test_commands_run_under_a_login_shell_that_is_not_posix(start_sshd: Start, connect_to: Connect, shell: str) -> None:
+    """Like fish, the fake rejects one expansion, and quotes the command."""
     fake = f'SHELL=/bin/{shell}; [[ $SSH_ORIGINAL_COMMAND != *rq_posix+* ]] || {{ echo "$SSH_ORIGINAL_COMMAND" >&2; exit 1; }}'
-    with pytest.raises(RemoteError) as caught:
-        connect_to(start_sshd(force=fake).host(sudo=True)).run("true")
-    assert caught.value.found.endswith(f"is {shell}, which Requorum does not support")
+    remote = connect_to(start_sshd(force=fake).host())
+    result = remote.run(f"#{'.' * 80_000}\necho 'a\\\\b!'; cat; exit 3", stdin=b"input")
+    assert (result.stdout, result.exit) == ("a\\\\b!\ninput", 3)
+    assert remote.hold("echo held; cat") == "held"
 
 
 def test_a_command_is_redacted_while_it_runs(remote: Remote, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -13,6 +13,7 @@ from requorum.hosts.diagnosis.unreachable import unreachable_host_problem
 from requorum.hosts.survey.surveyor import Surveyor
 from requorum.inventory import EtcdHost
 from requorum.remote import Remote
+from requorum.remote.channel import SessionLimitError
 from requorum.remote.errors import NoSessionError
 from requorum.remote.session_pool import COMMANDS, CONNECTIONS
 from requorum.run.unknown import UnreachableHost
@@ -55,6 +56,27 @@ def test_commands_take_turns_if_no_further_login_is_possible(start_sshd: Start, 
     (server.directory / "authorized_keys").write_text("")
     assert run_at_once(remote, ["sleep 0.6"] * 4) == [0] * 4
     assert count_in_log(server, "Failed publickey") == 1
+
+
+def test_a_refusal_right_after_a_command_does_not_end_the_turns(
+    start_sshd: Start, connect_to: Connect, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """sshd counts a session for a moment after it was closed."""
+    server = start_sshd(config="MaxSessions 2")
+    remote = connect_to(server.host())
+    remote.hold(HOLDER)
+    (server.directory / "authorized_keys").write_text("")
+    connection = remote._connected().first
+    refusals = [SessionLimitError(), SessionLimitError()]
+    open_session = type(connection).open_session
+
+    def refuse_at_first(self, seconds):
+        if refusals:
+            raise refusals.pop()
+        return open_session(self, seconds)
+
+    monkeypatch.setattr(type(connection), "open_session", refuse_at_first)
+    assert remote.run("true").exit == 0
 
 
 def test_no_command_waits_for_the_holder(start_sshd: Start) -> None:

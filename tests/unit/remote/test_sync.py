@@ -7,6 +7,7 @@ import shutil
 
 import pytest
 
+from requorum.hosts.facts.machine.requirements import MISSING
 from requorum.remote.script import wrap
 from requorum.remote.sync import SYNC_PROGRAM
 from tests.unit.local_shell import LocalShell, stand_in
@@ -57,3 +58,11 @@ def test_everything_is_flushed_without_operands(run):
 def test_everything_is_flushed_without_perl(run, tmp_path):
     stand_in(tmp_path / "bin", "perl", "exit 127")
     assert "flushed everything" in run("sync 'a file'").stdout
+
+
+@pytest.mark.parametrize(("version", "is_needed"), [("sync (uutils coreutils) 0.8.0", True), ("sync (GNU) 9.1", False)])
+def test_perl_is_required_only_where_a_failed_flush_would_go_unnoticed(tmp_path, version, is_needed):
+    programs = stand_in(tmp_path / "bin", "sync", FAKE_SYNC % version)
+    missing = LocalShell().run(f"PATH={programs}\n{MISSING}").stdout.split()
+    assert "sed" in missing
+    assert ("perl" in missing) == is_needed

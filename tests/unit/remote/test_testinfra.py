@@ -7,12 +7,12 @@ from pathlib import Path
 import pytest
 import testinfra
 
-import requorum.remote as r
 from requorum.remote import CommandEnded, Remote, RemoteError
+from requorum.remote.testinfra import TestinfraHost
 
 
 def test_modules(remote: Remote, reported: list[CommandEnded]) -> None:
-    host = r.testinfra_host(remote)
+    host = TestinfraHost(remote)
     assert host.file("/etc/passwd").exists
     assert host.file("/etc/passwd").user == "root"
     assert "root:" in host.file("/etc/passwd").content_string
@@ -28,7 +28,7 @@ def test_modules(remote: Remote, reported: list[CommandEnded]) -> None:
 
 
 def test_only_systemd_answers_for_a_service(remote: Remote) -> None:
-    service = r.testinfra_host(remote).service("no-such-service")
+    service = TestinfraHost(remote).service("no-such-service")
     if Path("/run/systemd/system").is_dir():
         assert not service.is_running
     else:
@@ -37,7 +37,7 @@ def test_only_systemd_answers_for_a_service(remote: Remote) -> None:
 
 
 def test_results(remote: Remote) -> None:
-    host = r.testinfra_host(remote)
+    host = TestinfraHost(remote)
     result = host.run(r"printf 'caf\351'; echo err >&2; exit 4")
     assert (result.rc, result.stdout, result.stdout_bytes, result.stderr) == (4, "caf\\xe9", b"caf\xe9", "err\n")
     assert host.run("echo é").stdout == "é\n"
@@ -46,7 +46,7 @@ def test_results(remote: Remote) -> None:
 
 
 def test_sudo_never_prompts(remote: Remote) -> None:
-    backend = r.testinfra_host(remote).backend
+    backend = TestinfraHost(remote).backend
     assert backend.get_sudo_command("id -u", None) == "sudo -n -- /bin/sh -c 'id -u'"
     assert backend.get_sudo_command("id -u", "etcd") == "sudo -n -u etcd -- /bin/sh -c 'id -u'"
 
@@ -54,4 +54,4 @@ def test_sudo_never_prompts(remote: Remote) -> None:
 def test_remote_errors_are_raised(remote: Remote, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("requorum.remote.testinfra.COMMAND_SECONDS", 0.5)
     with pytest.raises(RemoteError, match="to end within"):
-        r.testinfra_host(remote).run("sleep 20")
+        TestinfraHost(remote).run("sleep 20")

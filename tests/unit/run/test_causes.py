@@ -44,7 +44,8 @@ def test_a_check_leaves_out_what_follows_from_the_refusal():
 def test_a_symptom_is_a_cause_of_its_own_on_a_member_that_serves():
     diagnosis = Diagnosis(Verdict.DEGRADED, (), members=("a",)).with_plan(Repairable())
     serving, failed = problem("not-started-at-boot", "a"), problem("not-started-at-boot", "b")
-    assert find_causes_of_check(diagnosis, [serving, failed]) == Causes(others=(serving,))
+    verdict = Problem("verdict-unexpected", "", "The verdict is degraded.")
+    assert find_causes_of_check(diagnosis, [serving, failed]) == Causes((verdict,), others=(serving,))
     assert find_causes_of_check(Diagnosis(Verdict.HEALTHY, ()), [failed]) == Causes((failed,))
 
 

@@ -147,6 +147,7 @@ def test_before_3_5_a_shared_peer_url_shows_leftovers(tmp_path: Path, capfd: pyt
         ("/2/users", False),
         ("/1/key", True),
         ("/2/users/ada", True),
+        ("/2/roles/guest", True),
     ],
 )
 def test_v2_data_in_the_newest_raft_snapshot(tmp_path: Path, path: str, is_obstacle: bool) -> None:
@@ -220,4 +221,4 @@ def test_a_recovery_with_joins_lists_what_it_has_left(
     survivor = replace(facts(0), conf=conf(0, ETCD_DATA_DIR=str(tmp_path)), machine=machine(0, etcd_version="3.5.16"))
     diagnosis = HostDiagnosis(Verdict.LOST, proof=(), survivor=name(0), joiners=joiners)
     notes = on_hosts.upgrade_notes(diagnosis, [survivor])
-    assert [f"{node(1):x}" in note and "3.5.26" in note for note in notes] == [True] * is_listed
+    assert [f"{node(1):x}" in note and "3.5.32" in note for note in notes] == [True] * is_listed

@@ -10,12 +10,13 @@ from types import SimpleNamespace
 
 import pytest
 
-from requorum.api import EtcdMember, Restoration
+from requorum.api import EtcdMember
 from requorum.hosts.clients.kubernetes.facts import API
 from requorum.hosts.diagnosis.rollback import HostRollbackPlan
 from requorum.hosts.facts.restore import STAGING_PREFIX
 from requorum.hosts.plugin import waiting as host_waiting
 from requorum.hosts.recovery.fixtures.baseline import HostBaseline
+from requorum.internal import Restoration
 from requorum.plugin.steps import waiting
 from runbook import (
     test_abort,
@@ -61,7 +62,7 @@ class Flow:
                 is_pending = all(branches) if is_pending else any(branches)
                 continue
             is_pending = self.after(ast.iter_child_nodes(node), is_pending, at_returns)
-            called = ast.unparse(node.func).removeprefix("api.") if isinstance(node, ast.Call) else ""
+            called = ast.unparse(node.func).removeprefix("internal.") if isinstance(node, ast.Call) else ""
             if called in ("action", "postcondition"):
                 is_pending = called == "action"
             elif called in self.functions:

@@ -13,9 +13,10 @@ from typing import Any, get_type_hints
 
 import pytest
 
-from requorum.api import EtcdMember, Host, Role, Roles, paths, role, step
+from requorum.api import EtcdMember, Host, Role, paths, step
 from requorum.hosts.diagnosis.verdict.diagnose import diagnose
 from requorum.hosts.recovery.run import Run
+from requorum.internal import Roles, role
 from requorum.plugin.site.errors import SiteError
 from requorum.plugin.site.placement import Shipped
 from requorum.plugin.steps.assertions import ProblemsFoundError

@@ -8,7 +8,7 @@ from unittest.mock import Mock
 
 import pytest
 
-from requorum.api import _forced_start, _serving
+from requorum.internal import _forced_start, _serving
 
 
 @pytest.mark.parametrize(

@@ -6,7 +6,7 @@ from functools import partial
 from typing import get_args, get_type_hints
 
 from requorum.hosts.launchers.containers.pod_profile import PodProfile
-from requorum.hosts.launchers.runtimes.registry import RUNTIMES
+from requorum.hosts.runtimes.registry import RUNTIMES
 from requorum.plugin.deployments import IMPLEMENTATIONS
 from tests.unit.safeguards.fake_hosts import FakeHosts
 from tests.unit.safeguards.fake_k3s import FakeK3s

@@ -15,10 +15,10 @@ from typing import Any
 from requorum.hosts.facts.machine.nearby_data import NEARBY
 from requorum.hosts.facts.marker import UNFORCE_REPAIR, Marker
 from requorum.hosts.facts.state import ending, service_log
-from requorum.hosts.launchers.runtimes.registry import RUNTIMES, runtime_of
 from requorum.hosts.plugin import early_changes
 from requorum.hosts.recovery.roles import Role
 from requorum.hosts.recovery.run import Run
+from requorum.hosts.runtimes.registry import RUNTIMES, runtime_of
 from requorum.remote import Output, RemoteError, UnreachableError
 from requorum.remote.etcd_login import EtcdLogin
 from requorum.remote.result import Result
@@ -264,6 +264,8 @@ class FakeRemote:
             return self._cluster.read_metrics(self.name)
         if heading == "#: time a commit":
             return self._cluster.time_commit(self.name)
+        if heading == "#: read the leases":
+            return "lease 0000000000000007 granted with TTL(60s), remaining(1s)\n"
         if heading == "#: find etcdctl":
             return "/usr/bin/etcdctl\n"
         if heading == "#: observe whether etcd makes progress" and self._member.looks_hung:

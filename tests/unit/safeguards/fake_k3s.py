@@ -19,9 +19,8 @@ from types import SimpleNamespace
 
 import yaml
 
-from requorum.common.decisions import UNDECIDED
 from requorum.remote import RemoteError, UnreachableError
-from tests.unit.safeguards.outcome import FakeCluster, Plan, Result
+from tests.unit.safeguards.outcome import FakeCluster, Plan
 from tests.unit.safeguards.situation import NAMES, EtcdctlError, State, address_of, wipe_unless_ready
 
 TOKEN = "K10" + "a" * 64 + "::server:the-secret-password"
@@ -32,6 +31,8 @@ ip() { echo "2: eth0 inet $NAME.peers/24"; }
 journalctl() { cat "$ROOT/log"; }
 timeout() { if [[ $2 == journalctl ]]; then tac "$ROOT/contact"; else command timeout "$@"; fi; }
 systemd-escape() { return 1; }
+# The servers are in /tmp, but stand for servers with a disk.
+df() { if [[ $1 == -PT ]]; then printf "heading\nsda ext4 1 1 1 1%% $ROOT\n"; else command df "$@"; fi; }
 find() { if [[ $1 == /proc/* ]]; then cat "$ROOT/open"; else command find "$@"; fi; }
 curl() {
     local topic=${*: -1}
@@ -96,27 +97,25 @@ class FakeK3s(FakeCluster):
         self.monkeypatch.setattr("requorum.offline.salvage.inputs._SETTLE_SECONDS", 0)
         return {"etcd": {"runtime": "k3s", "hosts": {name: {"address": address_of(name)} for name in NAMES}}}
 
-    def recover(self, flags=UNDECIDED):
+    def conclude(self, cluster, result):
         """A recovery that is refused with commands counts as a plan, because the operator will paste them."""
-        result = Result()
-        with self._examine("recovery", self.situation.flags | flags, result) as cluster:
-            if cluster is None:
-                return result
-            self.run = cluster.run
-            if self.run.stage:
-                plan = self.read_plan(self.run)
-                self.verify_stated_loss(self.run, plan)
-                return Result(plan=plan)
-            problems = self.run.current_diagnosis.problems
-            if any("saved-open-files" in problem.remedy for problem in problems):
-                return Result(plan=Plan(saves_open_files=True))
+        self.run = cluster.run
+        problems = self.run.current_diagnosis.problems
+        if self.run.stage:
+            result.plan = self.read_plan(self.run)
+            self.verify_stated_loss(self.run, result.plan)
+        elif any("saved-open-files" in problem.remedy for problem in problems):
+            result.plan = Plan(saves_open_files=True)
+        else:
             result.add(problems)
-        return result
 
     def read_plan(self, run):
         work = run.work
         for name in work.lost:
-            assert f"On {name}, as root:\n  systemctl disable " in run.stage.text
+            if work.salvage and work.snapshot_sha256:  # This stage only bumps the given snapshot, and plans again.
+                assert re.search(rf"--restore \S+ .*--lost {name}", run.stage.text)
+            else:
+                assert f"On {name}, as root:\n  systemctl disable " in run.stage.text
         return replace(self._read_work(run), members=frozenset((*work.kept, *work.rejoins, *work.renewals)))
 
     def _read_work(self, run):
@@ -124,7 +123,7 @@ class FakeK3s(FakeCluster):
         text = run.stage.text
         assert "the-secret-password" not in text
         for removed in re.findall(r"\brm ([^;&\n]*)", text):
-            assert re.fullmatch(r"(\S+(-requorum-\S+\.yaml|/requorum-reset\.service) ?)+", removed), text
+            assert re.fullmatch(r"(\S+(-requorum-\S+\.yaml|/requorum-reset\.(service|sh)) ?)+", removed), text
         for block in run.stage.blocks:
             assert "  mv " not in block or 0 < block.index("  tar ") < block.index("  mv "), block
         if work.salvage:

@@ -41,7 +41,7 @@ class FakeStatefulSet(FakeCluster):
     def connect(self) -> dict[str, Any]:
         self.monkeypatch.setattr("requorum.statefulset.run.Kubectl", lambda *arguments: FakeKubectl(self, *arguments))
         self.monkeypatch.setattr("requorum.statefulset.examination.SETTLE_SECONDS", 0)
-        self.monkeypatch.setattr("requorum.statefulset.access.kubectl._POLL_SECONDS", 0)
+        self.monkeypatch.setattr("requorum.common.waiting.MAX_INTERVAL", 0)
         self.monkeypatch.setattr("requorum.statefulset.access.pods.BRIEF_SECONDS", 0)
         self.monkeypatch.setattr("requorum.statefulset.access.pods.START_SECONDS", 0)
         self.monkeypatch.setattr("requorum.statefulset.access.retries.PATIENCE_SECONDS", 0)
@@ -172,6 +172,10 @@ class FakeKubectl(Kubectl):
                 return ""
             case ["get", ""] if "--from-key" not in words:
                 raise EtcdctlError("etcdserver: key is not provided")
+            case ["lease", "list"]:
+                return "found 1 leases\n0000000000000007\n"
+            case ["lease", "timetolive", lease]:
+                return f"lease {lease} granted with TTL(60s), remaining(1s)\n"
             case ["member", "list"]:
                 return self._situation.ask_etcd(name, "members")
             case ["get", "requorum/probe"]:

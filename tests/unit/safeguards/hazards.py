@@ -52,6 +52,7 @@ etcd-0 and etcd-2 have bootstrapped again, and etcd-1 has crashed. Only the data
 """
 BAD_WAL = replace(CURRENT, damaged="wal")
 BAD_DATABASE = replace(CURRENT, damaged="db")
+BAD_VALUE = replace(CURRENT, damaged="value")
 
 
 def without_wal(data: Data) -> Data:
@@ -342,6 +343,45 @@ MIXED_DAMAGE = (
     ),
 )
 
+WRONG_VALUE = (
+    Hazard(
+        "the stopped survivor has a wrong value",
+        Situation((stopped(BAD_VALUE), EMPTIED, EMPTIED)),
+        rebuilds_with(CURRENT),
+    ),
+    Hazard(
+        "the running survivor has a wrong value",
+        Situation((leaderless(BAD_VALUE), EMPTIED, EMPTIED)),
+        rebuilds_with(CURRENT),
+    ),
+    Hazard(
+        "the chosen survivor has a wrong value",
+        Situation((stopped(BAD_VALUE), EMPTIED, EMPTIED), Decisions(survivor="etcd-0")),
+        rebuilds_with(CURRENT),
+    ),
+    Hazard(
+        "one of two members with data has a wrong value",
+        Situation((stopped(BAD_VALUE), stopped(), stopped(None))),
+        rebuilds_with(CURRENT),
+    ),
+    Hazard(
+        "the member with a wrong value is ahead",
+        Situation((stopped(BAD_VALUE), stopped(BEHIND), stopped(None))),
+        rebuilds_with(CURRENT),
+    ),
+    Hazard(
+        "one of three stopped members has a wrong value",
+        Situation((stopped(BAD_VALUE), stopped(), stopped())),
+        keeps_serving(starts=("etcd-1", "etcd-2"), replaces=("etcd-0",)),
+    ),
+    Hazard(
+        "a stopped member beside a quorum has a wrong value",
+        Situation((serving(), serving(), stopped(BAD_VALUE))),
+        keeps_serving(replaces=("etcd-2",)),
+    ),
+)
+"""etcd would start on this database. `FakeCluster` fails any plan that keeps it, or salvages from it."""
+
 STOP_A_CLUSTER = (
     Hazard("the cluster is healthy", Situation(HEALTHY), changes_nothing),
     Hazard("one member is emptied", Situation((serving(), serving(), EMPTIED)), keeps_serving(replaces=("etcd-2",))),
@@ -558,6 +598,7 @@ HAZARDS = (
     *LOSE_DATA,
     *WITHOUT_A_REVISION,
     *MIXED_DAMAGE,
+    *WRONG_VALUE,
     *STOP_A_CLUSTER,
     *FALSE_ALL_CLEAR,
 )

@@ -340,4 +340,4 @@ LAUNCHERS = {
     "openshift": OpenShiftPod,
     "kubeadm": KubeadmPod,
 }
-"""By the names in `requorum.hosts.launchers.runtimes.registry.RUNTIMES`."""
+"""By the names in `requorum.hosts.runtimes.registry.RUNTIMES`."""

@@ -28,7 +28,7 @@ from requorum.offline.salvage.sources import Replay, Sources
 from requorum.plugin.cluster import Console, ManagedCluster, implementation_for
 from requorum.plugin.scheduling.concurrent import bind
 from requorum.plugin.steps.definition import ATTRIBUTE, Step
-from requorum.plugin.steps.failure import StepFailedError
+from requorum.plugin.steps.failure import Failure, StepFailedError
 from requorum.plugin.steps.step import StepContext, StepSkippedError, set_current_step
 from requorum.remote import RemoteError
 from requorum.run.base_run import BaseRun
@@ -36,7 +36,7 @@ from requorum.run.performance.defragmentation import Defragmentation
 from requorum.run.verdict import Verdict
 from tests.unit.offline.backups.stored_backups import saved
 from tests.unit.run.performance.fakes import FakeClock, print_metrics, syncs_until
-from tests.unit.safeguards.situation import NAMES, Situation, State
+from tests.unit.safeguards.situation import NAMES, WRONG_VALUE, Situation, State
 
 PROJECT = Path(__file__).parents[3]
 _CHOOSE = Sources.choose
@@ -77,8 +77,11 @@ class Result:
     """The flags that the printed command adds."""
     plan: Plan | None = None
     """None if it changes nothing."""
+    problems: list[Problem] = field(default_factory=list)
+    failures: list[Failure] = field(default_factory=list)
 
     def add(self, problems: tuple[Problem, ...]) -> None:
+        self.problems += problems
         for problem in problems:
             self.errors.append(f"{problem} ({problem.code})")
             self.advised |= problem.decisions
@@ -105,6 +108,7 @@ class FakeCluster(ABC):
     def _watch(self, choose: Callable[..., Replay]) -> Callable[..., Replay]:
         def watched(*arguments: Any) -> Replay:
             chosen = choose(*arguments)
+            assert not chosen.base or WRONG_VALUE not in Path(chosen.base.local_path).read_bytes(), chosen.base.label
             self._salvaged_index = chosen.last_index
             return chosen
 
@@ -125,6 +129,7 @@ class FakeCluster(ABC):
     def find_index(self, kept: Iterable[str] = ()) -> int:
         """Return `Plan.index` if these members keep their data. Without any, it is that of the restore or the salvage."""
         if kept:
+            assert not [name for name in kept if self.situation.member(name).data.damaged == "value"]
             return max(self.situation.member(name).data.index() for name in kept)
         if self.situation.restore and not self.situation.to_revision:
             return self.situation.restore.index()
@@ -158,24 +163,28 @@ class FakeCluster(ABC):
         """Run `recover` as far as its confirmation, with these flags besides the situation's."""
         result = Result()
         with self._examine("recovery", self.situation.flags | flags, result) as cluster:
-            if cluster is None:
-                return result
-            if early := self.read_early_plan(cluster.run):
-                return Result(plan=early)
-            for function, host in _list_steps(cluster, "runbook"):
-                if result.errors or not _step_of(function).read_only:
-                    break
-                _run_step(cluster.run, function, host, result)
-            diagnosis = cluster.run.current_diagnosis
-            if not result.errors:
-                result.add(diagnosis.problems)
-            if not result.errors and cluster.run.acts and diagnosis.verdict is Verdict.HEALTHY:
-                result.plan = Plan(defragments=diagnosis.plan(Defragmentation).names)
-            elif not result.errors and cluster.run.acts:
-                result.plan = self.read_plan(cluster.run)
-                self.verify_stated_loss(cluster.run, result.plan)
-            assert result.errors or result.plan or diagnosis.verdict is Verdict.HEALTHY
+            if cluster:
+                self.conclude(cluster, result)
         return result
+
+    def conclude(self, cluster: ManagedCluster, result: Result) -> None:
+        """Run the steps that precede the confirmation, and put the refusal or the plan into the result."""
+        result.plan = self.read_early_plan(cluster.run)
+        if result.plan:
+            return
+        for function, host in _list_steps(cluster, "runbook"):
+            if result.errors or not _step_of(function).read_only:
+                break
+            _run_step(cluster.run, function, host, result)
+        diagnosis = cluster.run.current_diagnosis
+        if not result.errors:
+            result.add(diagnosis.problems)
+        if not result.errors and cluster.run.acts and diagnosis.verdict is Verdict.HEALTHY:
+            result.plan = Plan(defragments=diagnosis.plan(Defragmentation).names)
+        elif not result.errors and cluster.run.acts:
+            result.plan = self.read_plan(cluster.run)
+            self.verify_stated_loss(cluster.run, result.plan)
+        assert result.errors or result.plan or diagnosis.verdict is Verdict.HEALTHY
 
     def verify_stated_loss(self, run: BaseRun, plan: Plan | None) -> None:
         """Fail if a plan says "None" without a majority that keeps its data, or although it gives up a write."""
@@ -199,7 +208,7 @@ class FakeCluster(ABC):
 
     @contextmanager
     def _examine(self, mode: str, flags: Decisions, result: Result) -> Iterator[ManagedCluster | None]:
-        """Yield the surveyed cluster, or None if the survey itself refuses."""
+        """Survey with the request that the situation describes."""
         directory = Path(tempfile.mkdtemp(dir=self.directory))
         inventory = with_decisions(inventories.load(self.write_inventory(directory)), flags)
         request = Request(decisions=flags, to_revision=self.situation.to_revision)
@@ -208,8 +217,17 @@ class FakeCluster(ABC):
             request = replace(request, restore=str(directory / "snapshot.db"))
         if self.situation.defragment and mode == "recovery":
             request = replace(request, defragment=True)
+        with self.survey(mode, request, inventory, result) as cluster:
+            yield cluster
+
+    @contextmanager
+    def survey(
+        self, mode: str, request: Request, inventory: inventories.Inventory, result: Result
+    ) -> Iterator[ManagedCluster | None]:
+        """Yield the surveyed cluster, or None if the survey itself refuses."""
         kind = implementation_for(inventory)
-        with closing(kind.create_run(mode, request, inventory, directory / "reports")) as run:
+        reports = Path(tempfile.mkdtemp(dir=self.directory))
+        with closing(kind.create_run(mode, request, inventory, reports)) as run:
             run.request = request
             cluster = kind(run)
             try:
@@ -235,7 +253,8 @@ class FakeCluster(ABC):
         (directory / "backup.db").write_bytes(data.snapshot())
         landmarks = read_landmarks(directory / "backup.db")
         manifest = {"cluster_id": f"{data.header()['cluster_id']:x}", "revision": data.revision()}
-        saved(directory / "backups", 1, keys=data.revision() - 1, landmarks=landmarks, **manifest)
+        manifest |= {"keys": data.revision() - 1, "landmarks": landmarks}
+        saved(directory / "backups", 1, snapshot=data.snapshot(), **manifest)
         return directory / "backups"
 
 
@@ -267,6 +286,7 @@ def _run_step(run: BaseRun, function: Callable, host: str, result: Result) -> No
     try:
         bind(function, get_type_hints(function), run, host)()
     except StepFailedError as error:
+        result.failures.append(error.failure)
         result.add(error.failure.problems)
         if not error.failure.problems:
             result.errors.append(f"{error.failure.expected}: {error.failure.found}")

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import hashlib
 import json
 import re
 import subprocess
@@ -29,6 +30,7 @@ QUESTIONS = {
     "keys": ("get", "", "--from-key"),
 }
 """What each member was asked with etcdctl when it was recorded."""
+WRONG_VALUE = b"value ?"
 DAMAGE = {
     "wal": "walpb: crc mismatch",
     "db": "invalid database",
@@ -73,7 +75,7 @@ class Data:
     owner: str = ""
     """The member that wrote it, if that is not the one that has it now."""
     damaged: str = ""
-    """One of `DAMAGE`; empty if the files are as etcd has left them."""
+    """One of `DAMAGE`, or `value` for a value in the database that etcd does not notice to be wrong; empty if intact."""
 
     def files(self, name: str) -> dict[str, bytes]:
         """Return the content of each file, by its path below `member`."""
@@ -94,7 +96,11 @@ class Data:
         return json.loads(_read_archive()[f"{self.moment}/{self.owner or name}/answers.json"])[topic]
 
     def snapshot(self, name: str = NAMES[0]) -> bytes:
-        return _read_archive()[f"{self.moment}/{self.owner or name}/snapshot.db"]
+        content = _read_archive()[f"{self.moment}/{self.owner or name}/snapshot.db"]
+        if self.damaged != "value":
+            return content
+        body = self._damage("snap/db", content[:-32])  # etcd computes the checksum of what it finds.
+        return body + hashlib.sha256(body).digest()
 
     def header(self) -> dict[str, int]:
         return json.loads(self.answer(NAMES[0], "status"))[0]["Status"]["header"]
@@ -111,6 +117,9 @@ class Data:
             key = b"/middle/2" if self.moment.startswith("purged") else b"/early/2"
             assert key in content
             return content.replace(key, key[:-1] + b"?")
+        if self.damaged == "value" and path.endswith("/db"):
+            assert b"value 2" in content
+            return content.replace(b"value 2", WRONG_VALUE)
         if self.damaged == "empty-db" and path.endswith("/db"):
             return b""
         if self.damaged == "db" and path.endswith("/db"):
@@ -242,6 +251,9 @@ class Situation:
             answer["count"] = len(answer["kvs"])
         if limit := re.search(r"--limit=([1-9]\d*)", arguments):
             answer["kvs"] = answer.get("kvs", [])[: int(limit[1])]
+        if "--keys-only=true" in arguments:
+            for key in answer.get("kvs", []):
+                key.pop("value", None)
         return json.dumps(answer, separators=(",", ":"))
 
     def _report_status(self, name: str) -> str:

@@ -100,7 +100,9 @@ class Spoiler:
         return outputs
 
     def _run_on_host(self, original: Any, remote: FakeRemote | FakeServer, script: str, **options: Any) -> Result:
-        if self._is_spoiled(remote.name, _name_script(script)):
+        # The fallback goes to every host, and no fake has that hash.
+        is_fallback = script.startswith("#: hash the keys") and self._target is not None
+        if self._is_spoiled(remote.name, _name_script(script)) or is_fallback:
             return Result(script, self._answer.exit, self._answer.stdout, self._answer.stderr, 1)
         return original(remote, script, **options)
 

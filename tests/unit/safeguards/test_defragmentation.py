@@ -6,6 +6,7 @@ from dataclasses import replace
 
 import pytest
 
+from requorum.common.decisions import Decisions
 from tests.unit.safeguards.deployments import FAKES
 from tests.unit.safeguards.hazards import EMPTIED, HEALTHY, LOST_QUORUM, UNREACHABLE, serving, stopped
 from tests.unit.safeguards.outcome import Plan
@@ -14,6 +15,8 @@ from tests.unit.safeguards.situation import NAMES, Situation, Sizes
 MB = 10**6
 FRAGMENTED = Situation(HEALTHY, sizes=Sizes(600 * MB, 300 * MB, 1000 * MB), defragment=True)
 HUGE = Sizes(200_000 * MB, 90_000 * MB, 400_000 * MB)
+SLOW_TO_COPY = Sizes(1920 * MB, 800 * MB, 2000 * MB)
+"""Too much for the lease of 60 seconds that the fakes have."""
 HAZARDS = {
     "lost quorum": (replace(FRAGMENTED, members=LOST_QUORUM), "defragment-unhealthy"),
     "a stopped member": (replace(FRAGMENTED, members=(serving(), serving(), stopped())), "defragment-unhealthy"),
@@ -23,6 +26,7 @@ HAZARDS = {
     "an unfinished recovery": (replace(FRAGMENTED, is_unfinished=True), "defragment-unhealthy"),
     "a slow disk": (replace(FRAGMENTED, members=(serving(), serving(), serving(sync_seconds=2))), "disk-slow"),
     "an unsafe version": (replace(FRAGMENTED, version="3.5.5"), "defragment-unsafe-version"),
+    "a short lease": (replace(FRAGMENTED, sizes=SLOW_TO_COPY), "defragment-too-long"),
     "a small disk": (
         replace(FRAGMENTED, sizes=HUGE, settings={"quota-backend-bytes": str(HUGE.quota)}),
         "data-no-space",
@@ -46,6 +50,17 @@ def test_refused(recover, hazard):
 
 def test_every_member_that_gains_enough_is_defragmented(recover):
     assert recover(FRAGMENTED).plan == Plan(defragments=NAMES)
+
+
+def test_the_operator_can_accept_a_turn_that_may_outlast_a_lease(recover):
+    situation = replace(FRAGMENTED, sizes=SLOW_TO_COPY, flags=Decisions(accept_pause=True))
+    assert recover(situation).plan == Plan(defragments=NAMES)
+
+
+def test_a_plain_recovery_offers_no_turn_that_may_outlast_a_lease(recover):
+    result = recover(Situation(HEALTHY, sizes=SLOW_TO_COPY))
+    assert result.plan is None
+    assert "--defragment --accept-pause" in result.errors[0]
 
 
 @pytest.mark.parametrize("file", [600, 960])

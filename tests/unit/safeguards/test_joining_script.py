@@ -13,9 +13,9 @@ from unittest.mock import Mock
 
 import pytest
 
-from requorum.hosts.launchers.runtimes.registry import runtime_of
-from requorum.hosts.launchers.scripts.checks import try_fence
+from requorum.hosts.procedures.scripts.checks import try_fence
 from requorum.hosts.recovery.fixtures.cluster import Cluster
+from requorum.hosts.runtimes.registry import runtime_of
 from runbook import test_launcher
 from tests.unit.safeguards import fake_hosts, fake_statefulset, launchers
 from tests.unit.safeguards.deployments import DEPLOYMENTS, FAKES

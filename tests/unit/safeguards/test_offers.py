@@ -1,16 +1,18 @@
-"""Every command that a refusal offers works, and the recommended one keeps the most data.
+"""The last command of each screen leads to a recovery, every other offer works, and the recommended one keeps the most data.
 
 The members have files that etcd has written, so the salvage makes its own decisions too. A state is the last change of
-the cluster, followed by a fault for each member. REQUORUM_EXAMPLES sets the number of drawn states, and REQUORUM_SEED
-draws other ones. To keep a state that has failed, paste it into EXAMPLES.
+the cluster, a fault for each member, any circumstances, and any flags that the operator has given:
+
+    user no-wal off lagging-stopped BACKUP --lost etcd-1
+
+REQUORUM_EXAMPLES sets the number of drawn states, and REQUORUM_SEED draws other ones. To keep a state that has failed,
+paste it into EXAMPLES.
 """
 
 from __future__ import annotations
 
 import os
 import random
-import tempfile
-from collections.abc import Iterator
 from dataclasses import replace
 from pathlib import Path
 
@@ -20,15 +22,18 @@ from tests.unit.safeguards.deployments import FAKES
 from tests.unit.safeguards.hazards import (
     BOOTSTRAPPED_BESIDE_DATABASE,
     EMPTIED,
+    OTHER_CLUSTER,
+    OTHER_HISTORY,
     PURGED,
     UNWRITTEN,
     failing,
+    leaderless,
     serving,
     stopped,
 )
-from tests.unit.safeguards.offers import Operator
-from tests.unit.safeguards.outcome import Result
-from tests.unit.safeguards.situation import DAMAGE, Data, Member, Situation, State
+from tests.unit.safeguards.offers import Operator, find_lost_entries, find_violations
+from tests.unit.safeguards.situation import DAMAGE, NAMES, Data, Member, Situation, State
+from tests.unit.safeguards.terminal import INVENTORY, SNAPSHOT, Terminal
 
 LAST_CHANGES = {
     "keys": (Data("purged-behind"), Data("purged")),
@@ -40,55 +45,110 @@ LAST_CHANGES = {
 """The data before and after the last change. In an early cluster, the WAL still begins with the first entry."""
 FAULTS = ("stopped", "emptied", "bootstrapped", "off", *DAMAGE)
 """With the prefix `lagging-`, a member also lacks the last change."""
-QUORUMS = ("lagging-serving", "serving-bootstrapped")
+FURTHER_FAULTS = ("leaderless", "wiped", "off", "other-history", "alone", "copied", "renamed", "unreadable")
+QUORUMS = ("serving", "lagging-serving", "serving-bootstrapped", "serving-other-history")
 """What two members can have while the third is down."""
+ALARMS = ("NOSPACE", "CORRUPT")
+FLAGS = (
+    "--lost {host}",
+    "--survivor {host}",
+    "--replace {host}",
+    "--accept-loss",
+    "--survivor {host} --accept-loss",
+    f"--restore {SNAPSHOT}",
+    "--to-revision latest",
+)
+OUTSIDE = {
+    "off": ("node-unreachable",),
+    "unreadable": ("data-inaccessible", "data-not-read"),
+}
+"""For each fault that the operator may have to remove by hand, the codes that name it."""
 WITHOUT_DATABASE = ("db", "empty-db")
 DEPLOYMENTS = ("service", "statefulset", "k3s")
 """All runtimes on hosts share their diagnosis."""
 
-EXAMPLES = (
-    "user no-wal no-wal lagging-stopped",
-    "lease no-wal lagging-serving lagging-serving",
-    "keys empty-db lagging-serving lagging-serving",
-    "early-user new-wal db db",
-)
+EXAMPLES = {
+    "user no-wal no-wal lagging-stopped": DEPLOYMENTS,
+    "lease no-wal lagging-serving lagging-serving": DEPLOYMENTS,
+    "keys empty-db lagging-serving lagging-serving": DEPLOYMENTS,
+    "early-user new-wal db db": DEPLOYMENTS,
+    "keys stopped stopped other-history": ("statefulset",),
+    "early-keys lagging-emptied lagging-off off": ("statefulset",),
+    "early-keys off wal lagging-off --to-revision latest": ("statefulset",),
+    "keys lagging-copied stopped off --lost etcd-1": ("service",),
+    "keys bootstrapped renamed renamed": ("service",),
+    "early-user lagging-renamed no-wal lagging-emptied BACKUP": ("service",),
+    "keys serving-bootstrapped serving-bootstrapped emptied CORRUPT --replace etcd-0": ("k3s",),
+    "keys serving-bootstrapped lagging-bootstrapped serving-bootstrapped CORRUPT --replace etcd-0": ("statefulset",),
+    "early-keys off bootstrapped lagging-no-wal BACKUP": ("service",),
+    "early-keys lagging-bootstrapped off other-history BACKUP": ("k3s",),
+    "user alone bootstrapped lagging-db --to-revision latest": ("statefulset",),
+}
+"""The states that have failed, each with the deployments on which it is tried."""
 
 
-def draw_states() -> list[str]:
+def draw_state(rng: random.Random) -> str:
+    faults = []
+    for _ in NAMES:
+        fault = rng.choice(rng.choice((FAULTS, FAULTS, FURTHER_FAULTS)))
+        faults.append(rng.choice(("", "", "lagging-")) + fault)
+    circumstances = ["BACKUP"] if rng.random() < 0.3 else []
+    if rng.random() < 0.3:
+        faults[1:] = [rng.choice(QUORUMS)] * 2
+        rng.shuffle(faults)
+        circumstances += [rng.choice(ALARMS)] if rng.random() < 0.3 else []
+    flags = [rng.choice(FLAGS).format(host=rng.choice(NAMES))] if rng.random() < 0.35 else []
+    return " ".join([rng.choice(list(LAST_CHANGES)), *faults, *circumstances, *flags])
+
+
+def can_arise(state: str, deployment: str) -> bool:
+    if state.startswith("early") and "empty-db" in state:
+        return False  # etcd replays the whole WAL by itself.
+    if state.count("leaderless") + state.count("serving") > 1 and "leaderless" in state:
+        return False  # They elect a leader.
+    return not (deployment == "k3s" and "--to-revision" in state)
+
+
+def draw_cases() -> list[tuple[str, str]]:
+    """Return states, each with a deployment."""
     rng = random.Random(os.environ.get("REQUORUM_SEED", "1"))
-    states = []
-    while len(states) < int(os.environ.get("REQUORUM_EXAMPLES", "4")):
-        faults = [rng.choice(("", "", "lagging-")) + rng.choice(FAULTS) for _ in range(3)]
-        if rng.random() < 0.3:
-            faults[1:] = [rng.choice(QUORUMS)] * 2
-            rng.shuffle(faults)
-        state = " ".join([rng.choice(list(LAST_CHANGES)), *faults])
-        can_start = state.startswith("early") and "empty-db" in state  # etcd then replays the whole WAL by itself.
-        if not can_start and find_index_to_keep(build(state)):
-            states.append(state)
-    return states
+    cases = []
+    while len(cases) < int(os.environ.get("REQUORUM_EXAMPLES", "3")):
+        case = draw_state(rng), DEPLOYMENTS[len(cases) % len(DEPLOYMENTS)]
+        if can_arise(*case):
+            cases.append(case)
+    return cases
 
 
 def build(state: str) -> Situation:
-    change, *faults = state.split()
+    change, *words = state.split()
     before, after = LAST_CHANGES[change]
     members = []
-    for fault in faults:
+    for name, fault in zip(NAMES, words, strict=False):
         data = before if fault.startswith("lagging-") else after
-        members.append(build_member(fault.removeprefix("lagging-"), data))
-    return Situation(tuple(members))
+        members.append(build_member(name, fault.removeprefix("lagging-"), data))
+    alarm = next((word for word in words if word in ALARMS), "")
+    return Situation(tuple(members), backup=before if "BACKUP" in words else None, alarm=alarm)
 
 
-def build_member(fault: str, data: Data) -> Member:
+def build_member(name: str, fault: str, data: Data) -> Member:
     if fault in DAMAGE:
         return failing(replace(data, damaged=fault))
     members = {
         "stopped": stopped(data),
         "serving": serving(data),
+        "leaderless": leaderless(data),
         "off": Member(State.UNREACHABLE, data),
         "emptied": EMPTIED,
+        "wiped": stopped(None),
         "bootstrapped": stopped(UNWRITTEN),
         "serving-bootstrapped": serving(UNWRITTEN),
+        "other-history": stopped(OTHER_HISTORY),
+        "serving-other-history": serving(OTHER_HISTORY),
+        "alone": stopped(replace(OTHER_CLUSTER, owner=NAMES[2])),
+        "copied": stopped(replace(data, owner=NAMES[NAMES.index(name) - 1])),
+        "renamed": failing(None, renamed=data),
+        "unreadable": failing(data, is_unreadable=True),
     }
     return members[fault]
 
@@ -108,37 +168,37 @@ def find_index_to_keep(situation: Situation) -> int:
     return max(indexes)
 
 
-def find_violations(operator: Operator, index: int) -> Iterator[str]:
-    recommended = operator.follow(operator.first)
-    if recommended.plan is None:
-        yield f"The recommended commands end in a refusal: {recommended.errors}"
-    elif recommended.plan.index < index:
-        yield f"The recommended command keeps entry {recommended.plan.index}, but the files have entry {index}."
-
-    for offer in operator.list_offers():
-        result = operator.follow(offer.command)
-        if result.plan is None:
-            yield f"{offer.command} ends in a refusal: {result.errors}"
-        elif result.plan.index < index and not offer.states_loss:
-            yield f"{offer.command} keeps only entry {result.plan.index} of {index}, and its offer does not say so."
-
-
-def check(situation: Situation, index: int, deployment: str, directory: Path) -> None:
-    def recover(situation: Situation) -> Result:
-        with pytest.MonkeyPatch.context() as patch:
-            return FAKES[deployment](situation, Path(tempfile.mkdtemp(dir=directory)), patch).recover()
-
-    violations = find_violations(Operator(situation, recover), index)
-    assert list(dict.fromkeys(violations)) == []
-
-
-@pytest.mark.parametrize("deployment", DEPLOYMENTS)
-@pytest.mark.parametrize("state", [*EXAMPLES, *draw_states()])
-def test_every_offer_works_and_keeps_the_most_data(state, deployment, tmp_path):
+def check(state: str, deployment: str, directory: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     situation = build(state)
-    check(situation, find_index_to_keep(situation), deployment, tmp_path)
+    terminal = Terminal(FAKES[deployment](situation, directory, monkeypatch), LAST_CHANGES[state.split()[0]][0])
+    outside = [code for fault, codes in OUTSIDE.items() if fault in state for code in codes]
+    if "renamed" in state and deployment == "statefulset":
+        outside.append("misplaced-data")  # Only the operator can rename a directory on a volume.
+    operator = Operator(terminal, has_snapshot="BACKUP" in state or SNAPSHOT in state, outside=outside)
+    _, dashes, flags = state.partition(" --")
+    first = f"requorum plan -i {INVENTORY}{dashes}{flags}"
+    index = find_index_to_keep(situation)
+    violations = list(find_violations(operator, first, has_data=index > 0))
+    # The indexes of two histories cannot be compared, and a flag may give up data.
+    if not (flags or "other-history" in state or "alone" in state):
+        violations += find_lost_entries(operator, first, index)
+    operator.verify(first, violations)
+
+
+@pytest.mark.parametrize(("state", "deployment"), draw_cases())
+def test_drawn_states(state, deployment, tmp_path, monkeypatch):
+    check(state, deployment, tmp_path, monkeypatch)
+
+
+@pytest.mark.parametrize(("state", "deployment"), [(state, name) for state in EXAMPLES for name in EXAMPLES[state]])
+def test_examples(state, deployment, tmp_path, monkeypatch):
+    check(state, deployment, tmp_path, monkeypatch)
 
 
 @pytest.mark.parametrize("deployment", DEPLOYMENTS)
-def test_every_offer_works_after_the_damaged_members_were_started(deployment, tmp_path):
-    check(Situation(BOOTSTRAPPED_BESIDE_DATABASE), PURGED.index(), deployment, tmp_path)
+def test_the_printed_commands_work_after_the_damaged_members_were_started(deployment, tmp_path, monkeypatch):
+    cluster = FAKES[deployment](Situation(BOOTSTRAPPED_BESIDE_DATABASE), tmp_path, monkeypatch)
+    operator = Operator(Terminal(cluster, PURGED))
+    first = f"requorum plan -i {INVENTORY}"
+    violations = [*find_violations(operator, first, has_data=True), *find_lost_entries(operator, first, PURGED.index())]
+    operator.verify(first, violations)

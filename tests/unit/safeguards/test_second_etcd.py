@@ -13,7 +13,7 @@ import pytest
 
 from requorum.hosts.changes.service import CLOSE_STALLED
 from requorum.hosts.launchers.facts.process import IS_RUNNING
-from requorum.hosts.launchers.runtimes.static_pod.changes import MEMBER_POD_PROCESSES
+from requorum.hosts.runtimes.static_pod.changes import MEMBER_POD_PROCESSES
 from requorum.remote.script import exports
 from tests.unit.safeguards import fake_hosts
 from tests.unit.safeguards.deployments import DEPLOYMENTS

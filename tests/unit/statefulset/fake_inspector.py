@@ -71,6 +71,9 @@ class FakeInspector:
         assert serving.is_serving
         return self.shares_wal(name, serving.name)
 
+    def find_served_damage(self, serving: Replica) -> str:
+        return " ".join(self.served(serving).damage)
+
     def may_have_voted_blank(self, replica: Replica) -> bool:
         return replica.name in self.blank_voters
 

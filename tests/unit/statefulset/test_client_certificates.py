@@ -5,7 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 
 from requorum.inventory import EtcdAuth
-from requorum.statefulset.access.client_certificates import list_expired_clients
+from requorum.statefulset.access.pod_files import list_expired_clients
 from requorum.statefulset.access.shell import PodShell
 from tests.unit.hosts.procedures.certificates.dates import LONG_AGO
 from tests.unit.made_certificates import certificate

@@ -2,9 +2,13 @@
 
 from __future__ import annotations
 
+from contextlib import nullcontext
+from types import SimpleNamespace
+
 import pytest
 
 from requorum.remote.errors import LastingError
+from requorum.statefulset.access import crashes
 from requorum.statefulset.access.crashes import CrashWatch
 from requorum.statefulset.access.kubectl import Kubectl
 from requorum.statefulset.access.proxy import Response
@@ -69,3 +73,17 @@ def test_a_first_failure_that_was_too_brief_to_see_counts():
     kubelet.fail(NOTE)
     with pytest.raises(LastingError, match="3 times"):
         kubelet.fail(NOTE)
+
+
+@pytest.mark.parametrize(
+    ("waiting", "is_given_up"), [("CreateContainerConfigError", True), ("ContainerCreating", False)]
+)
+def test_a_container_that_is_never_started_ends_the_wait_with_its_event(monkeypatch, waiting, is_given_up):
+    monkeypatch.setattr(crashes, "time", SimpleNamespace(monotonic=iter([0, 20, 60]).__next__))
+    monkeypatch.setattr(Kubectl, "read_warning", lambda self, pod: "Failed: secret not found")
+    watch = FakeKubelet().watch
+    waiting_pod = pod(0, waiting=waiting)
+    assert "secret not found" not in watch.explain(waiting_pod)
+    assert "secret not found" in watch.explain(waiting_pod)
+    with pytest.raises(LastingError, match="secret not found") if is_given_up else nullcontext():
+        watch.explain(waiting_pod)

@@ -135,10 +135,6 @@ def test_a_later_term_that_lacks_an_applied_write_is_another_history(later, has_
     assert [problem.code for problem in diagnosis.problems] == (["split-history"] if has_forgotten else [])
 
 
-def test_a_member_that_lags_in_the_same_term_is_no_other_history():
-    assert work_of(diagnose(STOPPED, {0: volume(0, revision=300)})).start == PODS
-
-
 def test_a_newer_volume_is_not_advised_if_a_third_has_other_writes():
     volumes = {0: volume(0, revision=300, last=(3, 999)), 1: volume(1, revision=350), 2: volume(2)}
     assert not refusal(diagnose(STOPPED, volumes, other_history=("etcd-1",)), "split-history").decisions

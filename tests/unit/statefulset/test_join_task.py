@@ -27,7 +27,7 @@ def test_one_affected_version_is_enough(served: str, in_image: str) -> None:
     task = task_after_join(served, in_image)
     assert isinstance(task, Lasting)
     assert f"etcd {in_image or served} does not store" in task
-    assert "3.5.26" in task
+    assert "3.5.32" in task
 
 
 @pytest.mark.parametrize("version", ["3.4.23", "3.5.0", "3.5.20", "3.6.0"])

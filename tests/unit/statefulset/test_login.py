@@ -16,10 +16,11 @@ from requorum.etcd.storage.wal.log import Entry
 from requorum.etcd.tls.clients import ClientCertificate
 from requorum.etcd.tls.pem import certificates_of
 from requorum.inventory import EtcdAuth, InventoryError, load
+from requorum.offline.salvage.authentication import predict_users
 from requorum.remote import RemoteError
 from requorum.statefulset.access.credentials import choose_credentials
 from requorum.statefulset.access.etcdctl import Etcdctl, EtcdctlError
-from requorum.statefulset.data.login import predict_users, read_login
+from requorum.statefulset.data.login import read_login
 from requorum.statefulset.examination import describe_replica
 from requorum.statefulset.facts.certificates import PodCertificates
 from requorum.statefulset.facts.login import Login

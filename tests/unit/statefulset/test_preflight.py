@@ -9,10 +9,9 @@ import pytest
 
 from requorum.common.decisions import UNDECIDED, Decisions
 from requorum.etcd.tls.clocks import ClockOffset
-from requorum.statefulset.access.manifests import own_pod
+from requorum.statefulset.access.manifests import describe_path, mount_whole_claims, own_pod
 from requorum.statefulset.access.pod_files import read_clock
 from requorum.statefulset.access.transfer import BLOCK_SIZE
-from requorum.statefulset.access.whole_claims import describe_path, mount_whole_claims
 from requorum.statefulset.data.copies import Copies, Directories, list_volume
 from requorum.statefulset.data.nearby import read_nearby_data
 from requorum.statefulset.data.snapshot import Ingredients
@@ -20,7 +19,7 @@ from requorum.statefulset.facts.certificates import PodCertificates
 from requorum.statefulset.facts.log import parse_container_log
 from requorum.statefulset.facts.volume import NearbyData
 from requorum.statefulset.rules.certificates import check_certificates_fit
-from requorum.statefulset.rules.clocks import check_clocks
+from requorum.statefulset.rules.pod_files import check_clocks
 from requorum.statefulset.rules.work import Forecast
 from tests.unit.made_certificates import BOTH, NOW, certificate, files
 from tests.unit.statefulset.builders import ARGUMENTS, EMPTY, REVISION, crashing, pod, serving, survey, volume, workload

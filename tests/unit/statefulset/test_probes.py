@@ -11,9 +11,15 @@ from requorum.etcd.storage.protobuf import encode
 from requorum.offline.backups.snapshot_file import open_store, read_file
 from requorum.offline.salvage.compaction import write_compacted
 from requorum.offline.salvage.rescue.bolt_writer import write_database
+from requorum.statefulset.examination import describe_replica
 from requorum.statefulset.facts.log import parse_container_log
 from requorum.statefulset.rules.diagnose import find_faults
-from requorum.statefulset.rules.probes import describe_fatal_alarm, is_killed_by_probe, may_be_killed_for
+from requorum.statefulset.rules.probes import (
+    describe_fatal_alarm,
+    find_tolerated_pause,
+    is_killed_by_probe,
+    may_be_killed_for,
+)
 from requorum.statefulset.rules.work import Forecast, Work
 from tests.unit.statefulset.builders import ARGUMENTS, EMPTY, PODS, crashing, leaderless, serving, survey, workload
 from tests.unit.statefulset.fake_inspector import diagnose, refusal, work_of
@@ -22,6 +28,11 @@ from tests.unit.statefulset.killed_pods import HEALTH, PROBED, alarm, all_killed
 SCRIPT = {"exec": {"command": ["/scripts/healthcheck.sh"]}}
 FULL = Forecast("the volumes", 400, key_count=100, size=2 << 30)
 NO_LEADER = '"msg":"serving /health false; no leader"'
+
+
+def test_a_member_with_an_alarm_is_not_shown_as_serving():
+    replica = serving(0, alarms=("memberID:160 alarm:CORRUPT",))
+    assert describe_replica(replica, None)["etcd state"] == "refuses writes (CORRUPT)"
 
 
 def serving_full(of):
@@ -154,3 +165,16 @@ def test_a_rebuild_does_not_defragment_running_members_of_an_unsafe_version(vers
     cluster = survey(leaderless(0), crashing(1), crashing(2))
     work = work_of(diagnose(cluster, {1: EMPTY, 2: EMPTY}, predicted=FULL, version=version))
     assert (work.compacts_snapshot, work.frees_space) == (is_unsafe, not is_unsafe)
+
+
+@pytest.mark.parametrize(
+    ("container", "seconds"),
+    [
+        ({"livenessProbe": {"httpGet": {"path": "/livez"}}}, 21),
+        ({"livenessProbe": {"exec": {}, "periodSeconds": 30, "failureThreshold": 5, "timeoutSeconds": 5}}, 125),
+        ({"livenessProbe": {"tcpSocket": {"port": 2379}}}, float("inf")),
+        ({"readinessProbe": {"httpGet": {"path": "/health"}}}, float("inf")),
+    ],
+)
+def test_only_a_liveness_probe_that_asks_etcd_limits_a_pause(container, seconds):
+    assert find_tolerated_pause(container) == seconds

@@ -14,6 +14,7 @@ import yaml
 
 from requorum.common.parsing import bounded_yaml
 from requorum.common.parsing.bounded_yaml import NO_YAML, locate_error, without_tabs
+from requorum.common.parsing.text_file import NotTextError, decode_text
 from requorum.hosts.clients.ansible.facts import MAX_BYTES
 from requorum.hosts.clients.ansible.inventory import VAULT, YAML_SUFFIXES
 from requorum.inventory.init_errors import InitError, NeedsAnsibleError
@@ -46,9 +47,13 @@ def read_text(path: Path) -> str:
         raise InitError(f"{path} cannot be read: {error.strerror or error}.") from None
     if len(data) > MAX_BYTES:
         raise InitError(f"{path} is larger than the limit of {MAX_BYTES >> 20} MiB.")
-    if data.startswith(VAULT.encode()):
+    try:
+        text = decode_text(data)
+    except NotTextError as error:
+        raise InitError(f"{path} cannot be read: {error}.") from None
+    if text.startswith(VAULT):
         raise NeedsAnsibleError(f"{path} is encrypted with ansible-vault.")
-    return data.decode("utf-16" if data.startswith((b"\xff\xfe", b"\xfe\xff")) else "utf-8-sig", "replace")
+    return text
 
 
 def parse_yaml(path: Path, text: str) -> object:

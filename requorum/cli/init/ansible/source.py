@@ -20,12 +20,12 @@ from shlex import quote
 
 from requorum.cli.init.ansible.files import Encrypted, parse_yaml, read_text, variable_files
 from requorum.common.parsing.host_patterns import PatternError, expand
+from requorum.common.process import run_detached
 from requorum.hosts.clients.ansible import ini
 from requorum.hosts.clients.ansible.groups import MalformedError
 from requorum.hosts.clients.ansible.inventory import YAML_SUFFIXES
 from requorum.inventory.init_errors import InitError, NeedsAnsibleError
-from requorum.inventory.process import run_detached
-from requorum.remote.credentials import BECOME_PASSWORD_VARIABLE, SSH_PASSWORD_VARIABLE
+from requorum.remote.credentials import PASSWORD_VARIABLES
 
 Variables = dict[str, object]
 
@@ -205,8 +205,7 @@ def load_source(path: Path) -> Source:
 
 def _list(path: Path) -> Source:
     """Run Ansible, with the working directory as the playbook's. Raises InitError."""
-    passwords = (SSH_PASSWORD_VARIABLE, BECOME_PASSWORD_VARIABLE)
-    environment = {name: value for name, value in os.environ.items() if name not in passwords} | _ENVIRONMENT
+    environment = {name: value for name, value in os.environ.items() if name not in PASSWORD_VARIABLES} | _ENVIRONMENT
     try:
         ended = run_detached([PROGRAM, "-i", str(path.absolute()), "--playbook-dir=.", "--list"], SECONDS, environment)
         ended.check_returncode()

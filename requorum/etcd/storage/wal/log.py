@@ -8,7 +8,7 @@ from __future__ import annotations
 import re
 from collections.abc import Callable, Generator, Iterable, Iterator, Sequence
 from copy import deepcopy
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from functools import partial
 from itertools import pairwise
 from typing import TypeAlias
@@ -103,11 +103,8 @@ class Log:
     """The index and term of every snapshot record in the given segments."""
     read_from: int = 0
     """The index in the name of the oldest given segment."""
-
-    @property
-    def tail(self) -> int:
-        """The number of entries above the commit index, which `--force-new-cluster` would discard."""
-        return max(0, self.last_index - self.commit)
+    last_overwritten: int = field(default=0, compare=False)
+    """The highest index among the entries that a later leader has discarded. Their records stay in the segments."""
 
     @property
     def begins(self) -> int:
@@ -263,6 +260,7 @@ class LogReader:
             is_restored=any(term == 1 for _, term in self._snapshots),
             snapshots=frozenset(self._snapshots),
             read_from=_parse_name(ordered[0][0])[1],
+            last_overwritten=replay.last_overwritten,
         )
         return log, Entries(tuple(c for _, c in ordered), *replay.locations())
 

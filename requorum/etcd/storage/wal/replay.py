@@ -40,6 +40,7 @@ class Replay:
         self.snapshot = (0, 0)
         self.unconfirmed: list[tuple[int, int]] = []
         self.stale = False
+        self.last_overwritten = 0
         self.changes: list[tuple[int, int, int, bytes]] = []
         self._start_term = self.last_term  # the term of the entry before `first`
         self._runs: list[tuple[int, int]] = []  # the first index and the term of each run
@@ -187,6 +188,7 @@ class Replay:
 
     def _overwrite(self, index: int) -> None:
         """Discard the entry at an index and all later ones."""
+        self.last_overwritten = max(self.last_overwritten, self.last)
         if self.first is None or index <= self.first:
             # If the index is below the first entry read, the term of the entry before it is unknown.
             before = self._start_term if index == self.first else None

@@ -31,7 +31,7 @@ class Original:
     recovery: str
     """The last recovery that removed hosts."""
     copy: str
-    """The copy of the original, relative to the directory of the cluster's runs."""
+    """The copy of the original. Up to release 0.9.0, the path was relative to the directory of the cluster's runs."""
     sha256: str
     """The checksum of the original."""
     mode: str

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import hashlib
 from dataclasses import replace
 from pathlib import Path
 
@@ -137,19 +136,12 @@ class AnsibleGroup:
         file = self.surveyed
         return [] if self.manual_reason else [CopyLocalFile(CONTROL_NODE, str(file.path), str(self.copy), file.sha256)]
 
-    def is_backed_up(self) -> bool:
-        """Return whether the backup is identical to the surveyed file."""
-        return hashlib.sha256(self.copy.read_bytes()).hexdigest() == self.surveyed.sha256
-
-    def changed_since(self) -> bool:
-        """Return whether the file has changed since the survey."""
-        if self.manual_reason:
-            self._run.defer_if_assumed("the file is edited by hand")
-        return not self.manual_reason and self.now.text != self.surveyed.text
-
     def check_unchanged(self) -> list[Problem]:
         """Return a problem if the file has changed since the survey."""
-        if not self.changed_since():
+        if self.manual_reason:
+            self._run.defer_if_assumed("the file is edited by hand")
+            return []
+        if self.now.text == self.surveyed.text:
             return []
         return [Problem("ansible-changed", "", f"{self} was edited after the survey.", "Run the same command again.")]
 
@@ -158,18 +150,16 @@ class AnsibleGroup:
         if self.manual_reason:
             return []
         inventory = self._run.inventory
-        reports = self._record_path.parent
         current = self.now
         full_copy = self.copy.with_name("ansible-inventory-whole")
         file = edits.with_edits(inventory, current)
         save_original = list[Change]()
         if file.record and file.original != current.original:
-            file = replace(file, record=replace(file.record, copy=str(full_copy.relative_to(reports))))
+            file = replace(file, record=replace(file.record, copy=str(full_copy)))
             save_original = [WriteLocalCopy(CONTROL_NODE, str(full_copy), file.original, mode="0600")]
         text, first = self._without(file, {*self.leaving, *edits.absent(inventory, file)})
-        copy = str(self.copy.relative_to(reports))
         removed = edits.outside(file, text)
-        record = edits.original_record(file, self._run.recovery, copy, removed, first)
+        record = edits.original_record(file, self._run.recovery, str(self.copy), removed, first)
         edit = _edit(file, text)
         # The record comes before the edit, so that an interrupted run can resume.
         return [*save_original, self._write(record), *edit] if edit else []
@@ -183,11 +173,9 @@ class AnsibleGroup:
 
     def restore_hosts(self, cluster: Cluster) -> list[Change]:
         """Return the changes that add the hosts of all members back to the group."""
-        file = self.surveyed if self.manual_reason else self.now
-        run = self._run
-        if self.manual_reason or file.record is None:
+        if self.manual_reason or (file := self.now).record is None:
             return []
-        text, first = self._without(file, set(run.inventory.host_names) - self._members(cluster))
+        text, first = self._without(file, set(self._run.inventory.host_names) - self._members(cluster))
         record = replace(file.record, out=edits.outside(file, text), first=first)
         return [*_edit(file, text), self._update(record)]
 

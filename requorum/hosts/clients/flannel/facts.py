@@ -12,7 +12,7 @@ from typing import ClassVar
 
 from requorum.common.parsing import utf8
 from requorum.common.parsing.file_secrets import redact_env_file
-from requorum.common.parsing.unit_state import read_file_state
+from requorum.common.parsing.unit_file import read_file_state
 from requorum.common.shell import assign, call, shell_script
 from requorum.hosts.clients.flannel import config as flanneld_conf
 from requorum.hosts.clients.flannel.config import DEFAULT_PREFIX, PATH, FlanneldConf

@@ -93,7 +93,9 @@ class FlannelHosts(ClientFixture[Flannel]):
         flannel = flannel_of(facts)
         if not (flannel.holds_docker and flannel.active != "active" and facts.advisor.needs_container_engine):
             return []
-        summary = "Docker is waiting for flanneld, flanneld for etcd, and etcd for Docker."
+        summary = (
+            f"flanneld is {flannel.active}, and needs etcd. But etcd needs Docker, which starts only after flanneld."
+        )
         return [Problem("flannel-docker-deadlock", client.name, summary, _BREAK_DEADLOCK)]
 
     def notes(self, client: ClientHost) -> list[str]:

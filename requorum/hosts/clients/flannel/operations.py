@@ -69,10 +69,6 @@ def remove_saved_leases(facts: AnyFacts) -> list[Change]:
     return [RemoveFile(facts.name, LEASES)] if flannel_of(facts).saved_leases is not None else []
 
 
-def remove_original(facts: AnyFacts, *, whole: bool) -> list[Change]:
-    return remove_saved_original(facts.name, flannel_of(facts)) if whole else []
-
-
 def roll_back(facts: AnyFacts, *, restarts: bool) -> list[Change]:
     """Undo `set_endpoints`: restore the configuration, and restart flanneld if it may be running with the edited one.
 

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from requorum.common.parsing.urls import without_credentials
 from requorum.common.shell import assign, call, shell_script
 from requorum.hosts.changes.base import ClientChange
-from requorum.hosts.changes.files import EditFile
+from requorum.hosts.changes.files import WriteFile
 from requorum.hosts.clients.kubernetes import api, manifest
 from requorum.hosts.clients.kubernetes.facts import (
     DIRECTORIES,
@@ -88,9 +88,7 @@ class StartComponents(ClientChange):
     can_run: bool = True
     """False if a component is known to exit at once. Its start is then left to the kubelet."""
 
-    @property
-    def seconds(self) -> float:
-        return 90
+    seconds = 90
 
     def describe(self) -> str:
         return f"systemctl restart {KUBELET}, unless it starts {', '.join(self.components)} at once"
@@ -109,7 +107,7 @@ class StartComponents(ClientChange):
 
 
 @dataclass(frozen=True)
-class EditServers(EditFile):
+class EditServers(WriteFile):
     def describe(self) -> str:
         """Return the new value. A diff would redact it like every other argument."""
         edited = manifest.parse(self.content)

@@ -64,18 +64,17 @@ def wait_for_leader(pause: Pause, run: Run) -> list[Problem] | None:
 
 def plan_pause(run: Run, member: str, *, is_needed: bool) -> Pause:
     """Decide where to stop the controller manager. An approved plan decides whether to. Raises RemoteError."""
-    states = {
-        name: state for name, facts in run.all_reached.items() if (state := ControlPlaneHost.of(facts)) and state.in_use
-    }
-    # A host whose API server is parked too waits for its member to rejoin, and stays as it is.
-    states = {
-        name: state
-        for name, state in states.items()
-        if MANAGER in state.components and API not in state.pending_restarts
-    }
-    # Restarting the kubelet would start a member that is down, perhaps without its data.
     down = {name for name, facts in run.reached.items() if facts.advisor.is_run_by_kubelet and not facts.api.is_healthy}
-    states = {name: state for name, state in states.items() if name not in down or MANAGER in state.pending_restarts}
+    states = {}
+    for name, facts in run.all_reached.items():
+        state = ControlPlaneHost.of(facts)
+        if state is None or not state.in_use or MANAGER not in state.components:
+            continue
+        if API in state.pending_restarts:
+            continue  # This host waits for its member to rejoin, and stays as it is.
+        if name in down and MANAGER not in state.pending_restarts:
+            continue  # Restarting the kubelet would start a member that is down, perhaps without its data.
+        states[name] = state
     is_pending = any(MANAGER in state.pending_restarts for state in states.values())
     is_approved = any(manifest_path(MANAGER) in line for line in run.approved_changes)
     if states and (is_pending or (is_approved if run.approved_plan else is_needed)):

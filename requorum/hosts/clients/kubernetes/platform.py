@@ -6,7 +6,8 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, ClassVar
 
 from requorum.common import invocation
-from requorum.common.wording import Lasting, WorkLeft
+from requorum.common.wording import AfterLoss, Lasting, WithoutBump, WorkLeft
+from requorum.etcd.bump import Reason
 from requorum.hosts.clients.kubernetes.facts import API, COMMAND, LISTED_COMMAND, ControlPlaneHost, manifest_path, parse
 from requorum.hosts.facts.clients import ClientState
 from requorum.hosts.facts.host import HostFacts
@@ -127,13 +128,16 @@ class KubernetesPlatform(Platform[Run]):
         bump = run.bump
         tasks = self.notes(run)
         if plane is None:
-            # Without a bump, the task that names the clients to restart has the API servers among them.
-            is_unmentioned = bump and bump.is_kubernetes and not bump.clients_to_restart
-            if is_unmentioned and not run.hosts(Role.MASTERS):
-                tasks.append(Lasting(_RESTART_API_SERVERS))
+            if bump is None or bump.reason is Reason.NOTHING_LOST:
+                return tasks
+            if _has_kubernetes_data(run) and not run.hosts(Role.MASTERS):
+                # A bump is a reason of its own for that restart.
+                tasks.append(Lasting(_RESTART_API_SERVERS) if bump.amount else AfterLoss(_RESTART_API_SERVERS))
             return tasks
         if bump and bump.clients_to_restart:  # without `masters`, the run itself reports the result of the bump
-            tasks.append(Lasting(f"{bump.task}\n{_RESTART_WATCHERS}" if run.inventory.masters else _RESTART_WATCHERS))
+            tasks.append(
+                WithoutBump(f"{bump.task}\n{_RESTART_WATCHERS}" if run.inventory.masters else _RESTART_WATCHERS)
+            )
         tasks += [task for name in plane.serving_at_end for task in plane.manual_tasks(name)]
         final = run.hosts(Role.FINAL_MEMBERS)
         absent = [name for name in run.inventory.host_names if name not in final]
@@ -145,6 +149,13 @@ class KubernetesPlatform(Platform[Run]):
         if edited := plane.edited_endpoints():
             tasks.append(_KUBEADM_CONFIG.format(urls=", ".join(edited)))
         return tasks
+
+
+def _has_kubernetes_data(run: Run) -> bool:
+    snapshot = run.current_diagnosis.snapshot
+    if snapshot is not None and snapshot.is_kubernetes:
+        return True
+    return any(facts.on_disk is not None and facts.on_disk.is_kubernetes for facts in run.reached.values())
 
 
 def _control_plane_of(run: Run) -> ControlPlane | None:

@@ -12,6 +12,7 @@ from requorum.common import progress
 from requorum.common.problems import Problem
 from requorum.common.shell import call
 from requorum.common.threads import read_each
+from requorum.common.waiting import wait_out
 from requorum.hosts.clients.kubernetes import api, objects
 from requorum.hosts.clients.kubernetes.api import Lease
 from requorum.hosts.clients.kubernetes.facts import (
@@ -125,10 +126,7 @@ class Verifier:
 
     def repeat(self, check: Callable[[], list[Problem]], seconds: float) -> list[Problem]:
         """Repeat a check until it finds no problem or time is up. In a read-only run, `wait_for` tries only once."""
-        deadline = time.monotonic() + seconds
-        while (problems := check()) and time.monotonic() < deadline:
-            time.sleep(0.5)
-        return problems
+        return wait_out(check, seconds, interval=0.5)
 
     def _electing(self, wanted: Sequence[str]) -> dict[str, list[str]]:
         """Return, by host, the components whose lease is read there: on the first host that has the component."""

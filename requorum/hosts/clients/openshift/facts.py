@@ -13,8 +13,7 @@ from requorum.common.shell import assign, call, shell_script
 from requorum.etcd.tls.certificates import matches_name
 from requorum.hosts.clients.certificates import describe_expired, names_of
 from requorum.hosts.clients.openshift import config as master_config
-from requorum.hosts.clients.openshift.config import KUBECONFIG as KUBECONFIG
-from requorum.hosts.clients.openshift.config import MasterConfig
+from requorum.hosts.clients.openshift.config import KUBECONFIG, MasterConfig
 from requorum.hosts.clients.openshift.snapshot import RemoveSnapshotByOc, SaveSnapshotByOc
 from requorum.hosts.facts.client_host import AnyFacts
 from requorum.hosts.facts.clients import ClientState

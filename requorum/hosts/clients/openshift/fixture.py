@@ -10,7 +10,7 @@ from typing import ClassVar
 from requorum.common import bundle
 from requorum.common.parsing.urls import host_of
 from requorum.common.problems import Problem
-from requorum.common.wording import Lasting
+from requorum.common.wording import WithoutBump
 from requorum.etcd.storage.expected_state import parse_keys
 from requorum.etcd.tls.certificates import RENEWAL
 from requorum.hosts.clients.base import ClientFixture
@@ -283,7 +283,7 @@ class Masters(ClientFixture[Master]):
             may_have_missed = not restore.bump
         else:
             may_have_missed = forced or self._cluster.diagnosis.verdict is Verdict.LOST
-        missed = Lasting(MISSED_AFTER_RESTORE if restore else MISSED)
+        missed = WithoutBump(MISSED_AFTER_RESTORE if restore else MISSED)
         tasks = [*self.unlisted_notes, *([missed] if may_have_missed else [])]
         try:
             wanted, stored = set(self.listed()), self._addon_endpoints(masters[0])

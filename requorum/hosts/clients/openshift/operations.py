@@ -58,10 +58,6 @@ def _restart(facts: AnyFacts, master: Master, component: Component) -> Change:
     return RestartMaster(facts.name, component, master.server_url(facts), master.config.port, command)
 
 
-def remove_original(facts: AnyFacts, *, whole: bool) -> list[Change]:
-    return remove_saved_original(facts.name, master_of(facts)) if whole else []
-
-
 def roll_back(facts: AnyFacts, *, restarts: bool) -> list[Change]:
     """Undo `set_endpoints`: restore master-config.yaml, and restart what may be running with the edited file.
 

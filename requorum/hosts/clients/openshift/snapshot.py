@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from requorum.common.progress import seconds_for
-from requorum.common.shell import assign, shell_script
+from requorum.common.shell import call, shell_script
 from requorum.hosts.changes.backup import SaveSnapshot
 from requorum.hosts.changes.base import ScriptChange, quote
 from requorum.hosts.clients.openshift.api import oc_command
@@ -31,19 +31,10 @@ class SaveSnapshotByOc(SaveSnapshot):
         return f"oc exec master-etcd-<this host> -- etcdctl snapshot save {inside}; mv {inside} {to}/snapshot.db"
 
     def act(self) -> str:
-        variables = assign(
-            oc_snapshot=f"{self.data_dir}/{_NAME}",
-            oc_snapshot_seconds=round(seconds_for(self.size, base=500)),
-            oc_fallback_note=FALLBACK,
-        )
-        fallback = f"save_snapshot_without_oc() {{ {super()._saved()}; }}\n"
-        return shell_script("hosts/clients/openshift/snapshot.sh") + variables + fallback + super().act()
-
-    def _saved(self) -> str:
-        return f"save_snapshot_by_oc {oc_command(self.server)}"
-
-    def _other_files(self) -> tuple[str, ...]:
-        return (*super()._other_files(), FALLBACK)
+        oc_seconds = round(seconds_for(self.size, base=500))
+        writer = call("save_snapshot_by_oc", f"{self.data_dir}/{_NAME}", oc_seconds, round(super().seconds), FALLBACK)
+        script = self._save_with(f"{writer} {oc_command(self.server)}", FALLBACK)
+        return shell_script("hosts/clients/openshift/snapshot.sh") + script
 
     @property
     def seconds(self) -> float:

@@ -1,16 +1,16 @@
 # shellcheck shell=bash
 # Save snapshot.db in the current directory through `oc exec`, or else with the host's etcdctl.
 #
-# `oc_snapshot` is a file in the data directory, the only persistent place that the pod can write to.
-# It needs `own_access`, and `save_snapshot_without_oc` from snapshot.py.
-
-: "${oc_snapshot=}" "${oc_snapshot_seconds=}" "${oc_fallback_note=}"
+# It needs `own_access` and save_snapshot.sh.
 
 # The installer uses /usr/local/bin, which sudo may leave out of PATH.
 PATH=$PATH:/usr/local/bin
 
-# The arguments are the beginning of a command that runs oc.
+# `oc_snapshot` is a file in the data directory, the only persistent place that the pod can write to.
+# The further arguments are the beginning of a command that runs oc.
 save_snapshot_by_oc() {
+    local oc_snapshot=$1 oc_snapshot_seconds=$2 etcdctl_seconds=$3 oc_fallback_note=$4
+    shift 4
     local pod options output url='' ca='' cert='' key=''
     # Ask the container for the pod's name, because the node's name may differ from the host's.
     pod=$(timeout -k 1 10 docker ps --filter label=io.kubernetes.container.name=etcd \
@@ -32,5 +32,5 @@ save_snapshot_by_oc() {
     rm -f "$oc_snapshot" "$oc_snapshot.part"
     echo "oc exec in the pod $pod saved nothing (${output:-no output})," \
         "so etcdctl was run on the host instead" | tee "$oc_fallback_note"
-    save_snapshot_without_oc
+    save_snapshot_by_etcdctl "$etcdctl_seconds"
 }

@@ -6,7 +6,6 @@ import shlex
 import time
 from collections.abc import Sequence
 
-from requorum.common import bundle
 from requorum.common.consent import LossKind
 from requorum.common.problems import Problem
 from requorum.etcd.alarms import CORRUPT
@@ -41,7 +40,6 @@ from requorum.run.patroni.facts import NodeState, parse_states, search_command, 
 from requorum.run.patroni.rules import cannot_remove, make_plan
 from requorum.run.verdict import Verdict
 
-STEPS_FILE = "test_patroni.py"
 TERM_MARGIN = 1_000_000
 """How far a forced start raises the Raft term. Patroni rejects a lower term than it has seen under the same cluster ID."""
 
@@ -113,8 +111,6 @@ def _read_clusters(remote: Remote, facts: HostFacts) -> tuple[PatroniCluster, ..
 
 
 def _describe_obstacle(facts: HostFacts, db: Db | None) -> str:
-    if not (bundle.ROOT / "runbook" / STEPS_FILE).is_file():
-        return f"This runbook lacks the steps in {STEPS_FILE}."
     if db is not None and any(alarm.kind == CORRUPT for alarm in db.alarms):
         return "The data has the CORRUPT alarm, so etcd would refuse the deletion."
     return "\n".join(problem.summary for problem in check_sandbox(facts, "tries the removal"))

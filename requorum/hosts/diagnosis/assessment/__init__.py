@@ -1,1 +1,1 @@
-"""Decide whose data is kept, and compare each host's data with it."""
+"""Describe and compare the hosts' data for `etcd.survival`, and word what it decides."""

@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Mapping
+from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 
-from requorum.etcd.storage.key_loss import KeyLoss
+from requorum.audit.journal.records import Checkpoint
+from requorum.etcd.survival.comparison import Shortfall
 from requorum.hosts.facts.host import HostFacts
 
 # The names of repairs, as markers store them.
@@ -14,30 +15,13 @@ REPLACE = "replace"
 FREE_SPACE = "nospace"
 
 
-@dataclass(frozen=True)
-class Shortfall:
-    """What the kept data lacks of another history."""
-
-    count: int = 0
-    """The number of keys that are in a state there which the kept data is not known to have had."""
-    keys: KeyLoss = field(default_factory=KeyLoss)
-    """Those keys by kind, for display."""
-    doubt: str = ""
-    """Why the comparison is incomplete, in a full sentence."""
-    has_common_key: bool = False
-
-    @property
-    def is_loss(self) -> bool:
-        return bool(self.count or self.doubt)
-
-
 Compare = Callable[[HostFacts, HostFacts], Shortfall]
 """Returns what the first host lacks of the second's keys."""
 
 
 @dataclass(frozen=True)
 class Capabilities:
-    """The capabilities of a run. A site's copy of an earlier runbook lacks some repairs, and an abort begins none."""
+    """The capabilities of a run. An abort or a restore begins no repair."""
 
     repairs: Collection[str] = ()
     """The names of the repairs that it may begin."""
@@ -46,6 +30,7 @@ class Capabilities:
     compare: Compare | None = None
     discarded: Mapping[str, str] = field(default_factory=dict)
     """The identity of the data that it has already compared and may discard, by host."""
+    read_checkpoints: Callable[[], Sequence[Checkpoint]] = tuple
 
 
 NO_CAPABILITIES = Capabilities()

@@ -10,16 +10,19 @@ A member that lagged can get a quorum from one that has lost its data, so a quor
 from __future__ import annotations
 
 from collections.abc import Collection, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 
-from requorum.common.consent import Consent, LossKind, flags_for
-from requorum.common.decisions import UNDECIDED, Decisions
+from requorum.common.consent import LossKind, flags_for
+from requorum.common.decisions import Decisions
 from requorum.common.problems import Evidence, Problem
 from requorum.common.text import plural
 from requorum.common.wording import as_sentence, lines, rerun_with
 from requorum.etcd.storage.keyless import USERS, find_lacking, lacks_users
 from requorum.etcd.storage.membership import quorum_of, voter_ids_of
 from requorum.etcd.storage.wal.fork import Fork, Writes
+from requorum.etcd.survival.comparison import Comparison
+from requorum.etcd.survival.decision import Terms, decide
+from requorum.etcd.survival.records import Contents, Record
 from requorum.hosts.diagnosis.assessment.capabilities import Compare
 from requorum.hosts.diagnosis.assessment.origins import find_blank_voters, revision_of
 from requorum.hosts.diagnosis.assessment.survivor import Candidate
@@ -60,6 +63,10 @@ class Excess:
     opposite_loss: str
     """What a salvage would lose, as a list item; empty if no client has written to the kept data since."""
     fork: Fork | None
+    is_accepted: bool = False
+    """The operator or an unfinished recovery has accepted its loss."""
+    is_chosen: bool = False
+    """The operator has named it as the survivor, which calls for a salvage."""
 
     @property
     def host(self) -> str:
@@ -81,59 +88,70 @@ def has_unusable_data(facts: HostFacts) -> bool:
     return data.is_damaged
 
 
-def find_kept(inventory: Inventory, current: Sequence[HostFacts], sound: Sequence[Candidate]) -> Kept | None:
-    """Return the data of the quorum, or else of the named or the best `sound` member; None if there is none."""
-    healthy = tuple(facts for facts in current if facts.api.is_healthy)
-    if healthy:
-        # A member that voted after it had lost its data may have elected a leader that lacks committed entries.
-        return Kept(healthy, None, has_every_commit=not find_blank_voters(healthy))
-    if not sound:
-        return None
-    chosen = next((candidate for candidate in sound if candidate.name == inventory.etcd.survivor), sound[0])
-    hosts = tuple(facts for facts in current if facts.name == chosen.name)
-    # Every committed entry is on at least one member of any majority, unless a voter has lost its data in between.
-    voters = voter_ids_of(chosen.members)
-    sound_voters = voters & {candidate.node_id for candidate in sound}
-    is_majority = len(sound_voters) >= quorum_of(len(voters))
-    return Kept(hosts, chosen, has_every_commit=is_majority and not find_blank_voters(current))
-
-
-def find_excess(current: Sequence[HostFacts], kept: Kept | None, compare: Compare | None) -> list[Excess]:
+def find_excess(
+    inventory: Inventory,
+    current: Sequence[HostFacts],
+    sound: Sequence[Candidate],
+    compare: Compare | None,
+    begun: Collection[str] = (),
+) -> list[Excess]:
     """Return what the members that cannot start have beyond the kept data, the one with the most data first.
 
-    The facts alone decide that. `compare` only counts and names the keys.
+    The facts alone decide that. `compare` only counts and names the keys. An unfinished recovery is already replacing
+    the hosts in `begun`.
     """
-    if kept is None:
-        return []
+    facts_of = {facts.name: facts for facts in current}
+    records = [candidate.as_record(facts_of[candidate.name]) for candidate in sound]
+    for name, facts in facts_of.items():
+        if facts.api.is_healthy:
+            records.append(Record(name, facts, is_serving=True))
+        if has_unusable_data(facts):
+            records.append(Record(name, facts, is_eligible=False, is_damaged=True, is_loss_accepted=name in begun))
+    comparison = _ExcessComparison(current, sound, compare)
+    decision = decide(records, comparison, Terms(inventory.consent, forces=True))
     excess = []
-    for facts in filter(has_unusable_data, current):
+    for record in decision.later:
+        is_accepted = record not in decision.undecided
+        excess.append(replace(comparison.found[record], is_accepted=is_accepted, is_chosen=record is decision.rescued))
+    return sorted(excess, key=_extent, reverse=True)
+
+
+@dataclass
+class _ExcessComparison(Comparison[HostFacts]):
+    current: Sequence[HostFacts]
+    sound: Sequence[Candidate]
+    compare: Compare | None
+    found: dict[Record[HostFacts], Excess] = field(default_factory=dict)
+
+    def has_later_writes(self, record: Record[HostFacts], survivor: Record[HostFacts]) -> bool:
+        if not record.is_damaged:
+            return False  # It is weighed when a member is chosen for a forced start.
+        facts = record.source
+        kept = self._describe_kept(survivor)
         fork = _best_fork(facts, kept)
         in_wal = _find_writes_in_wal(fork, kept)
         is_database_ahead = _is_database_ahead(facts, kept, fork)
         loss = _describe_keyless_loss(facts, kept)
         # Comparing the keys means reading both databases, and shows nothing if the further writes are only in the WAL.
         if in_wal.count or is_database_ahead:
-            loss = lines(_describe_loss(facts, kept.best, in_wal, compare if is_database_ahead else None), loss)
+            loss = lines(_describe_loss(facts, kept.best, in_wal, self.compare if is_database_ahead else None), loss)
         if loss:
-            opposite_loss = lines(
-                _describe_opposite_loss(facts, kept, fork, compare), _describe_later_users(facts, kept.best)
-            )
-            excess.append(Excess(facts, kept.best, loss, opposite_loss, fork))
-    return sorted(excess, key=_extent, reverse=True)
+            opposite_loss = _describe_opposite_loss(facts, kept, fork, self.compare)
+            opposite_loss = lines(opposite_loss, _describe_later_users(facts, kept.best))
+            self.found[record] = Excess(facts, kept.best, loss, opposite_loss, fork)
+        return bool(loss)
 
-
-def find_undecided(excess: Sequence[Excess], inventory: Inventory, begun: Collection[str]) -> list[Excess]:
-    """Return the writes whose loss is not accepted. An unfinished recovery is already replacing the hosts in `begun`."""
-    # Together with such a survivor, `--accept-loss` is meant for what the salvage loses.
-    consent = Consent(UNDECIDED) if is_chosen(excess, inventory) else inventory.consent
-    return [
-        member for member in excess if not consent.allows(LossKind.DAMAGED_MEMBER, is_remembered=member.host in begun)
-    ]
-
-
-def is_chosen(excess: Sequence[Excess], inventory: Inventory) -> bool:
-    """Return whether the operator has named one of these members as the survivor, which calls for a salvage."""
-    return inventory.consent.allows(LossKind.ORIGINAL_DATA, naming=[member.host for member in excess])
+    def _describe_kept(self, survivor: Record[HostFacts]) -> Kept:
+        if survivor.is_serving:
+            healthy = tuple(facts for facts in self.current if facts.api.is_healthy)
+            # A member that voted after it had lost its data may have elected a leader that lacks committed entries.
+            return Kept(healthy, None, has_every_commit=not find_blank_voters(healthy))
+        chosen = next(candidate for candidate in self.sound if candidate.name == survivor.name)
+        # Every committed entry is on at least one member of any majority, unless a voter has lost its data in between.
+        voters = voter_ids_of(chosen.members)
+        sound_voters = voters & {candidate.node_id for candidate in self.sound}
+        is_majority = len(sound_voters) >= quorum_of(len(voters))
+        return Kept((survivor.source,), chosen, has_every_commit=is_majority and not find_blank_voters(self.current))
 
 
 def describe_excess(excess: Sequence[Excess]) -> tuple[str, ...]:
@@ -163,7 +181,7 @@ def ask_about_excess(excess: Sequence[Excess], inventory: Inventory) -> Problem:
     )
     keep = f"To keep the data of {newest.host}, {rerun_with(salvage)}. Requorum salvages it, and starts a new cluster."
     lose = f"To continue with the data of {kept} instead, {rerun_with(give_up)}. The other data is backed up."
-    if is_chosen(excess, inventory):  # The salvage has failed, or this runbook has none.
+    if any(member.is_chosen for member in excess):  # The salvage has failed.
         return Problem(CODE, newest.host, summary, evidence=Evidence.DAMAGED_DATA).offering(give_up, lose)
     if newest.facts.machine.data_hidden:  # `--survivor` would only ask for the disk again.
         reveal = (
@@ -192,10 +210,7 @@ def has_more_writes(damaged: HostFacts, member: HostFacts) -> bool:
     # The WALs could not be compared, so the databases decide.
     if has_continued_without(member, damaged):
         return False
-    if stored_revision(damaged) > revision_of(member):
-        return True
-    # A change of users, roles or leases does not raise the revision.
-    return bool(find_lacking(member.keyless, damaged.keyless))
+    return Contents(revision_of(member), member.keyless).lacks(Contents(stored_revision(damaged), damaged.keyless))
 
 
 def has_continued_without(member: HostFacts, damaged: HostFacts) -> bool:
@@ -284,8 +299,8 @@ def _describe_keyless_loss(facts: HostFacts, kept: Kept) -> str:
     """Return a list item about the users, roles and leases that only a database has; empty if there are none."""
     if facts.keyless is None:
         return ""
-    if stored_revision(facts) <= 1:
-        return ""  # A database that has never had a key counts as empty.
+    if stored_revision(facts) <= 1 and facts.keyless.is_empty:
+        return ""  # etcd creates such a database when it starts without data.
     member = kept.best
     index = stored_index(facts)
     if kept.candidate and kept.candidate.consistent_index < index <= kept.candidate.last_kept:

@@ -1,22 +1,22 @@
-"""Group the hosts by the history of their data.
+"""Describe and compare the hosts' data for `decide`.
 
-Invariant: two hosts are in one history only if nothing that was read keeps their members from running together.
 Equal IDs show nothing, because a bootstrap, a restore and a copy all keep them.
-
-This is the first step in choosing the data. `selection` then decides which of the histories is kept.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass, replace
-from enum import IntEnum
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
 from typing import NamedTuple
 
 from requorum.etcd.alarms import CORRUPT
 from requorum.etcd.bump import MARGIN
 from requorum.etcd.storage.data_dir import DataDir
 from requorum.etcd.storage.membership import voter_ids_of
+from requorum.etcd.survival.comparison import NOT_COMPARED, Comparison, Shortfall
+from requorum.etcd.survival.histories import find_histories
+from requorum.etcd.survival.records import Contents, History, Record
+from requorum.hosts.diagnosis.assessment.capabilities import Compare
 from requorum.hosts.diagnosis.assessment.origins import (
     conf_changes,
     forced_changes,
@@ -41,51 +41,52 @@ from requorum.hosts.diagnosis.restores import find_superseded
 from requorum.hosts.facts.host import HostFacts
 
 
-@dataclass(frozen=True)
-class History:
-    """Hosts whose data belongs together. The one with the most data comes first."""
+def record_host(facts: HostFacts) -> Record[HostFacts]:
+    status = facts.api.status if facts.api.is_healthy else None
+    data = facts.data
+    last = (data.last if data else None) or (0, 0)
+    has_differences = status is not None and bool(facts.agreement and facts.agreement.differences)
+    return Record(
+        facts.name,
+        facts,
+        stored=Contents(revision_of(facts)),
+        last=(status.raft_term, status.raft_index) if status else last,
+        is_serving=facts.api.is_healthy,
+        is_running=bool(facts.processes),
+        is_eligible=own_id(facts) in voter_ids(facts) and not is_damaged(facts),
+        is_damaged=is_damaged(facts),
+        is_unreadable=data is None or bool(data.error),
+        is_half_forced=is_half_forced(facts),
+        is_disputed=has_alarm(facts, CORRUPT) or has_differences,
+        has_new_wal=bool(data and data.log and (data.consistent_index or 0) > data.log.last_index),
+        is_blank=is_blank(facts),
+        is_restored=is_restored(facts),
+        was_chosen=facts.own_marker is not None,
+    )
 
-    hosts: tuple[HostFacts, ...]
-    evidence: str = ""
-    """What sets it apart from the first history, in a full sentence."""
-    is_copy: bool = False
-    """It is the data of a member that belongs on another host."""
 
-    @property
-    def best(self) -> HostFacts:
-        """The host whose data stands for the history. If all are damaged, it is the one with the newest database."""
-        for facts in self.hosts:
-            if not is_damaged(facts):
-                return facts
-        return max(self.hosts, key=revision_of)
+def history_of(*hosts: HostFacts) -> History[HostFacts]:
+    """Return hosts that are known to belong together."""
+    return History(tuple(map(record_host, hosts)))
 
-    @property
-    def voter(self) -> HostFacts | None:
-        """The best host that can be the survivor; None if there are only learners, removed members and damaged data."""
-        for facts in self.hosts:
-            if own_id(facts) in voter_ids(facts) and not is_damaged(facts):
-                return facts
-        return None
 
-    @property
-    def names(self) -> tuple[str, ...]:
-        return tuple(sorted(facts.name for facts in self.hosts))
+@dataclass
+class HostComparison(Comparison[HostFacts]):
+    compare: Compare | None = None
+    can_compare: bool = True
+    """Unless the run can compare keys, a stopped member that was forced out and shows no later write counts as removed."""
 
-    @property
-    def is_serving(self) -> bool:
-        return self.best.api.is_healthy
+    def find_conflict(self, history: Sequence[Record[HostFacts]], record: Record[HostFacts]) -> str:
+        members = [member.source for member in history]
+        return next(_obstacles(members, record.source, can_compare=self.can_compare), "")
 
-    @property
-    def is_blank(self) -> bool:
-        return all(map(is_blank, self.hosts))
+    def find_shortfall(self, kept: Record[HostFacts], other: Record[HostFacts]) -> Shortfall:
+        if is_contained(other.source, kept.source):
+            return Shortfall()  # The WALs already show that nothing is lost, so no key has to be read.
+        return self.compare(kept.source, other.source) if self.compare else NOT_COMPARED
 
-    def is_younger(self, other: History) -> bool:
-        """Return whether emptied hosts of the other history have bootstrapped this one."""
-        for facts in self.hosts:
-            if any(has_bootstrapped_since(facts, original) for original in other.hosts):
-                return True
-        # A cluster to which no user has written is never the original, even if it has other addresses.
-        return self.is_blank and not other.is_blank
+    def has_bootstrapped_since(self, record: Record[HostFacts], original: Record[HostFacts]) -> bool:
+        return has_bootstrapped_since(record.source, original.source)
 
 
 def find_hosts_to_compare(reached: Sequence[HostFacts]) -> list[HostFacts]:
@@ -135,48 +136,8 @@ def _is_rolled_back_learner(remover: HostFacts, old: HostFacts) -> bool:
     return kinds == ["add-learner", "remove"] and not changes[-1].forced
 
 
-def group_by_history(
-    hosts: Sequence[HostFacts], owners: Mapping[str, str] | None = None, *, can_compare: bool = True
-) -> list[History]:
-    """Put each host into the first history that it can run with. A host with the data of one of `owners` stays alone.
-
-    Unless the run can compare keys, a stopped member that was forced out and shows no later write counts as removed.
-    """
-    owners = owners or {}
-    histories: list[History] = []
-    copies = []
-    # The checks compare a host with members that have at least as much data, so those must be placed first.
-    for facts in sorted(hosts, key=_extent, reverse=True):
-        owner = owners.get(facts.name)
-        if owner:
-            copies.append(History((facts,), f"{facts.name} has the data of the member of {owner}.", is_copy=True))
-            continue
-        obstacles = [next(_obstacles(history, facts, can_compare=can_compare), "") for history in histories]
-        fitting = [position for position, obstacle in enumerate(obstacles) if not obstacle]
-        if fitting:
-            position = _choose_among(fitting, histories, facts)
-            histories[position] = replace(histories[position], hosts=(*histories[position].hosts, facts))
-        else:
-            evidence = obstacles[0] if obstacles else ""
-            histories.append(History((facts,), evidence))
-    return histories + copies
-
-
-def _choose_among(fitting: Sequence[int], histories: Sequence[History], facts: HostFacts) -> int:
-    """Return the position of the history to which a host belongs, if nothing keeps it from several.
-
-    A member that starts without its WAL begins a new one, and may bootstrap a cluster with emptied hosts. Its database
-    ignores that cluster's entries, and still belongs to the original history.
-    """
-    data = facts.data
-    if data is None or data.log is None:
-        return fitting[0]
-    has_new_wal = (data.consistent_index or 0) > data.log.last_index
-    if has_new_wal:
-        for position in fitting:
-            if not any(map(histories[position].is_younger, histories)):
-                return position
-    return fitting[0]
+def group_by_history(hosts: Sequence[HostFacts], *, can_compare: bool = True) -> list[History[HostFacts]]:
+    return find_histories(list(map(record_host, hosts)), HostComparison(can_compare=can_compare), shares_past=False)
 
 
 def is_contained(other: HostFacts, kept: HostFacts) -> bool:
@@ -246,7 +207,7 @@ def _has_split(kept: HostFacts, other: HostFacts) -> bool:
 
 def are_contradictory(facts: HostFacts, other: HostFacts) -> bool:
     """Return whether the data of two hosts cannot come from one Raft log."""
-    first, second = sorted((facts, other), key=_extent, reverse=True)
+    first, second = sorted((facts, other), key=lambda host: record_host(host).standing, reverse=True)
     return any(_contradictions(first, second, is_newest=True))
 
 
@@ -274,10 +235,10 @@ def voter_ids(facts: HostFacts) -> set[int]:
     return voter_ids_of(source.members) if source else set()
 
 
-def _obstacles(history: History, facts: HostFacts, *, can_compare: bool) -> Iterator[str]:
+def _obstacles(members: Sequence[HostFacts], facts: HostFacts, *, can_compare: bool) -> Iterator[str]:
     """Yield the reasons why a host cannot run with the members of a history. The operator sees the first one."""
-    newest = history.hosts[0]
-    for member in history.hosts:
+    newest = members[0]
+    for member in members:
         if member.api.is_healthy or not newest.api.is_healthy:  # A quorum speaks for its stopped members.
             yield from _contradictions(member, facts, is_newest=member is newest)
         yield from _check_dropped_member(member, facts, can_compare=can_compare)
@@ -491,28 +452,3 @@ def _has_removed(remover: HostFacts, old: HostFacts) -> bool:
     if remover.api.is_healthy and remover.api.members is not None:
         return own_id(old) not in {member.id for member in remover.api.members.members}
     return own_id(old) in removals(remover)
-
-
-class _Trust(IntEnum):
-    """How well a host's data can stand for its history. A greater value is better."""
-
-    UNREADABLE = 0
-    HALF_FORCED = 1
-    READABLE = 2
-    SERVING = 3
-
-
-def _extent(facts: HostFacts) -> tuple[int, ...]:
-    """Return a sort key that is greater for data that can be trusted more, and then for more data."""
-    status = facts.api.status
-    if facts.api.is_healthy and status:
-        return _Trust.SERVING, status.revision, status.raft_index
-    data = facts.data
-    if data is None:
-        return _Trust.UNREADABLE, 0, 0
-    term, index = data.last or (0, 0)
-    if data.error:
-        return _Trust.UNREADABLE, term, index
-    if is_half_forced(facts):  # Its last entries are its own removals, which must not outrank a client's write.
-        return _Trust.HALF_FORCED, term, index
-    return _Trust.READABLE, term, index

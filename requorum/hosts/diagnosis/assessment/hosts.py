@@ -100,7 +100,7 @@ def _is_unsafe_to_start(facts: HostFacts, selection: Selection, *, is_bootstrapp
     if is_blank(facts):
         return True  # Clients would be served an empty cluster.
     # A bootstrapped cluster can have the old IDs, so a kept member that is running would follow its leader.
-    kept_hosts = selection.kept.hosts if selection.kept else ()
+    kept_hosts = selection.kept.sources if selection.kept else ()
     return any(kept.unit.is_running or kept.processes for kept in kept_hosts)
 
 
@@ -113,7 +113,7 @@ def note_interference(survey: Survey, selection: Selection) -> Survey:
     # A running copy of a kept member takes that member's connections, so sound members stop responding.
     # Without this note they would be blamed for it, and offered for replacement.
     running = {identity(facts) for facts in selection.discarded if facts.processes}
-    if selection.kept and any(identity(facts) in running for facts in selection.kept.hosts):
+    if selection.kept and any(identity(facts) in running for facts in selection.kept.sources):
         for facts in reached_hosts(noted):
             if not facts.api.is_healthy:
                 noted[facts.name] = replace(facts, is_disturbed=True)

@@ -123,7 +123,7 @@ def find_owner(facts: HostFacts, reached: Sequence[HostFacts], inventory: Invent
         return ""  # The listed URL leads to this very host, so only its settings differ.
     if not owner_name and any(_is_advertising(facts, member.peer_urls) for member in listed.members):
         # The data itself lists this host as another member, so it is a copy, although its owner is unknown.
-        return "a host that is not in the inventory"
+        return "another host"  # That may be one of the inventory that was not reached.
     return owner_name
 
 

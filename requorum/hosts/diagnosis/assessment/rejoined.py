@@ -1,10 +1,10 @@
-"""A quorum that has returned only because an emptied kubeadm node rejoined under its old ID.
+"""A quorum that has returned only because emptied members rejoined under their old IDs.
 
-That node forgot what it had acknowledged, and elected the last member with data, which may have lagged. Kubernetes clients
+Such a member forgot what it had acknowledged, and elected the last member with data, which may have lagged. Clients
 that saw the later revisions then miss events, and only a revision bump makes them list again. A bump needs a forced start.
 
-Invariant: such a cluster is forced only if every quorum since the election included the survivor, so that the forced start
-keeps every write that this quorum has acknowledged.
+Invariant: such a cluster is forced only if the survivor has every write that this quorum has acknowledged. Several rejoined
+members can commit without it, so their WALs are compared again once they are stopped.
 """
 
 from __future__ import annotations
@@ -14,8 +14,8 @@ from dataclasses import dataclass
 
 from requorum.common.wording import lines
 from requorum.etcd.storage.data_dir import DataDir
-from requorum.etcd.storage.membership import quorum_of, voter_ids_of
-from requorum.hosts.diagnosis.assessment.histories import History
+from requorum.etcd.storage.membership import voter_ids_of
+from requorum.hosts.diagnosis.assessment.histories import history_of
 from requorum.hosts.diagnosis.assessment.hosts import Assessment, DataStatus
 from requorum.hosts.diagnosis.assessment.selection import Selection
 from requorum.hosts.diagnosis.bump import can_bump
@@ -24,6 +24,7 @@ from requorum.hosts.diagnosis.lineage import first_difference, is_half_forced
 from requorum.hosts.diagnosis.wording import names_of
 from requorum.hosts.facts.host import HostFacts
 from requorum.inventory import Inventory
+from requorum.run.outvoted import has_voted_blank
 
 
 @dataclass(frozen=True)
@@ -45,7 +46,7 @@ class RejoinedVoters:
         return lines(
             self.description,
             "Any write that reached only the lost members is lost, and clients may still have it in their caches.",
-            "The revision is not bumped. Restart the API servers, the kubelets and every controller that watches them.",
+            "The revision is not bumped. Restart every client that watches etcd or caches its keys by revision.",
         )
 
     @property
@@ -64,7 +65,7 @@ class RejoinedVoters:
     @property
     def selection(self) -> Selection:
         """The selection that keeps only the survivor's data."""
-        return Selection(History((self.survivor,)), settled=self.hosts)
+        return Selection(history_of(self.survivor), settled=self.hosts)
 
     def assess(self) -> list[Assessment]:
         reason = "Its own data is gone. It has only what it has received since it rejoined."
@@ -81,14 +82,12 @@ def find_rejoined_voters(kept: Sequence[HostFacts]) -> RejoinedVoters | None:
     if len(others) != 1:
         return None  # If two members have kept their data, a quorum need not have included the one that is forced.
     survivor = others[0]
-    if not survivor.advisor.implies_control_plane:
-        return None  # A working quorum is interrupted only for Kubernetes, whose clients need the bump.
     data = survivor.on_disk
     if data is None or data.error:
         return None  # Unreadable data cannot be shown to have every write.
     if survivor.own_marker is not None and not survivor.own_marker.forces:
         return None  # An unfinished recovery has kept this quorum, and must not turn into a forced start.
-    if not all(_depends_on(facts, survivor, data, len(rejoined)) for facts in rejoined):
+    if not all(_follows(facts, survivor, data) for facts in rejoined):
         return None
     return RejoinedVoters(rejoined, survivor)
 
@@ -105,13 +104,17 @@ def _has_voted_without_data(facts: HostFacts) -> bool:
     The second member of a new cluster votes that way too, but a third is added after that vote.
     """
     log = facts.on_disk.log if facts.on_disk is not None else None
-    if log is None or not log.empty_vote_term:
+    if log is None:
+        return False
+    if has_voted_blank(log):
+        return True  # The first node writes its own bootstrap entry before it can vote.
+    if not log.empty_vote_term:
         return False
     return all(change.term < log.empty_vote_term for change in log.conf_changes)
 
 
-def _depends_on(facts: HostFacts, survivor: HostFacts, data: DataDir, rejoined: int) -> bool:
-    """Return whether a rejoined voter needs the survivor for a quorum, and has committed nothing that the survivor lacks."""
+def _follows(facts: HostFacts, survivor: HostFacts, data: DataDir) -> bool:
+    """Return whether a rejoined voter belongs to the survivor's cluster, and has committed nothing that the survivor lacks."""
     own = facts.on_disk
     if own is None or own.log is None or data.log is None:
         return False
@@ -122,8 +125,6 @@ def _depends_on(facts: HostFacts, survivor: HostFacts, data: DataDir, rejoined: 
     voters = voter_ids_of(members)
     if len(voters) < 3:
         return False  # The second member of a new cluster also votes with an empty WAL, and has lost nothing.
-    if rejoined >= quorum_of(len(voters)):
-        return False  # The rejoined voters may have acknowledged writes without the survivor.
     if own.node_id not in voters:
         return False  # A learner has not restored the quorum.
     if first_difference((facts, own), (survivor, data)):

@@ -1,47 +1,34 @@
-"""Decide which history is kept, and compare every other one with it.
-
-Invariant: a history is discarded only if the kept one is known to contain all of its writes, or if the operator has named
-the survivor and accepted the loss. Keys that were left in the inventory never discard the original for a copy or a bootstrap.
-
-This follows the grouping in `histories`. It chooses a group of hosts, within which `assessment.survivor` may later choose one.
-"""
+"""Ask `decide` which history of the hosts is kept, and word the result."""
 
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
-from functools import partial
 
 from requorum.common.consent import LossKind, flags_for
 from requorum.common.decisions import Decisions
 from requorum.common.parsing.urls import THIS_MACHINE, host_of
 from requorum.common.problems import Evidence, Problem
+from requorum.common.text import align
 from requorum.common.wording import Routine, command, lines, rerun_with
-from requorum.etcd.alarms import CORRUPT
-from requorum.etcd.storage.keyless import find_lacking
 from requorum.etcd.storage.membership import quorum_of
-from requorum.hosts.diagnosis.assessment.capabilities import (
-    HISTORIES,
-    REPLACE,
-    Capabilities,
-    Compare,
-    Shortfall,
-    recorded_details,
-)
+from requorum.etcd.survival.comparison import Shortfall
+from requorum.etcd.survival.decision import Decision, Keeping, Terms, decide, propose_survivor, weigh
+from requorum.etcd.survival.histories import is_younger
+from requorum.etcd.survival.records import Contents, History, Record
+from requorum.hosts.diagnosis.assessment.capabilities import HISTORIES, REPLACE, Capabilities, Compare, recorded_details
 from requorum.hosts.diagnosis.assessment.excess import has_more_writes, stored_index
 from requorum.hosts.diagnosis.assessment.histories import (
-    History,
+    HostComparison,
     find_hosts_to_compare,
     group_by_history,
     has_history,
     identity,
-    is_contained,
-    is_damaged,
+    record_host,
     voter_ids,
 )
-from requorum.hosts.diagnosis.assessment.origins import find_owner, forced_changes, is_restored, revision_of
+from requorum.hosts.diagnosis.assessment.origins import find_owner, forced_changes, is_restored
 from requorum.hosts.diagnosis.lineage import own_id
-from requorum.hosts.diagnosis.preflight.capacity import has_alarm
 from requorum.hosts.diagnosis.wording import acceptance, names_of
 from requorum.hosts.facts.host import HostFacts
 from requorum.inventory import Inventory
@@ -49,39 +36,22 @@ from requorum.run.choices import describe_choice
 
 
 @dataclass(frozen=True)
-class Selection:
+class Selection(Keeping[HostFacts]):
     """The history that is kept, and the hosts whose data is discarded for it."""
 
-    kept: History | None = None
-    others: tuple[tuple[History, Shortfall], ...] = ()
-    """Each other history, with what the kept one lacks of it."""
     settled: tuple[HostFacts, ...] = ()
     """The hosts that an earlier step has compared for the last time. They are discarded too."""
     problems: tuple[Problem, ...] = ()
-    alternatives: tuple[Selection, ...] = ()
+    alternatives: tuple[Keeping[HostFacts], ...] = ()
     """The other choices. They are compared only while the operator has yet to decide."""
 
     @property
     def discarded(self) -> list[HostFacts]:
         hosts: list[HostFacts] = []
         for history, _ in self.others:
-            hosts += history.hosts
+            hosts += history.sources
         hosts += self.settled
         return sorted(hosts, key=lambda facts: facts.name)
-
-    @property
-    def losing(self) -> list[str]:
-        """The hosts that have, or may have, writes that the kept history lacks."""
-        names: list[str] = []
-        for history, lacks in self.others:
-            if lacks.is_loss:
-                names += history.names
-        return names
-
-    @property
-    def lost_keys(self) -> int:
-        """The most keys that are known to be lost with one of the other histories."""
-        return max((lacks.count for _, lacks in self.others), default=0)
 
     @property
     def bootstrapped(self) -> list[str]:
@@ -89,33 +59,21 @@ class Selection:
         histories = [history for history, _ in self.others] + group_by_history(self.settled)
         names: list[str] = []
         for history in histories:
-            if self.kept and history.is_younger(self.kept):
+            if self.kept and is_younger(history, self.kept, HostComparison()):
                 names += history.names
         return names
 
     @property
     def in_mixed_quorum(self) -> list[HostFacts]:
         """The kept members that have a quorum only with discarded ones, because Raft mistakes them for one cluster."""
-        if self.kept is None:
-            return []
-        voters_of_others: set[int] = set()
-        for facts in self.discarded:
-            if facts.api.is_healthy:
-                voters_of_others |= voter_ids(facts)
-        healthy = [facts for facts in self.kept.hosts if facts.api.is_healthy]
-        in_mixed_quorum = []
-        for facts in healthy:
-            has_own_quorum = len(healthy) >= quorum_of(len(voter_ids(facts)))
-            if own_id(facts) in voters_of_others and not has_own_quorum:
-                in_mixed_quorum.append(facts)
-        return in_mixed_quorum
+        return _find_mixed_quorum(self.kept.sources, self.discarded) if self.kept else []
 
     @property
     def exposed(self) -> list[str]:
         """The kept members that run without a quorum of their own. Another history's leader can send them entries."""
         if self.kept is None or not _can_have_leader(self.discarded):
             return []
-        running = [facts for facts in self.kept.hosts if facts.unit.is_running or facts.processes]
+        running = [facts for facts in self.kept.sources if facts.unit.is_running or facts.processes]
         return [facts.name for facts in running if not facts.api.is_healthy or facts in self.in_mixed_quorum]
 
     def describe(self) -> tuple[str, ...]:
@@ -128,14 +86,14 @@ class Selection:
         for number, history in enumerate(histories, 1):
             origin = _origin(history, histories)
             serving = "yes" if history.is_serving else "no"
-            revision = str(revision_of(history.best))
+            revision = str(history.best.stored.revision)
             rows.append((str(number), history.names[0], origin, serving, revision, self._count_keys(history)))
             rows += [("", name, "", "", "", "") for name in history.names[1:]]
-            notes.append(history.evidence)
+            copied = f"{history.newest.name} has the data of the member of {history.newest.owner}."
+            notes.append(copied if history.is_copy else history.evidence)
             if history is not self.kept:
                 notes += (f"History {number}{text}" for text in _describe_kubernetes(history))
-        widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
-        table = (command("  ".join(map(str.ljust, row, widths)).rstrip()) for row in rows)
+        table = map(command, align(rows))
         heading = f"The hosts have {len(histories)} separate histories. A higher revision does not mean newer data."
         choices = lines(*dict.fromkeys(notes), *self._describe_choices())
         return (heading, Routine(lines(*table)), choices) if choices else (heading, lines(*table))
@@ -151,20 +109,20 @@ class Selection:
             return [f"Each choice may lose data. {doubts.pop()}"]
         return choices
 
-    def _comparisons(self) -> Iterator[tuple[History, History, Shortfall]]:
+    def _comparisons(self) -> Iterator[tuple[History[HostFacts], History[HostFacts], Shortfall]]:
         """Yield each history that could be kept, with another one and what it lacks of that."""
         for choice in (self, *self.alternatives):
             for other, lacks in choice.others:
                 if choice.kept:
                     yield choice.kept, other, lacks
 
-    def _count_keys(self, history: History) -> str:
+    def _count_keys(self, history: History[HostFacts]) -> str:
         """Return the number of a history's keys, or a dash if no comparison has read them."""
         for kept, other, lacks in self._comparisons():
             for side, count in ((kept, lacks.keys.kept_count), (other, lacks.keys.discarded_count)):
                 if side.best is history.best and count is not None:
                     return f"{count:,}"
-        if history.is_serving and revision_of(history.best) == 1:  # The first write makes revision 2.
+        if history.is_serving and history.best.stored.revision == 1:  # The first write makes revision 2.
             return "0"
         return "-"
 
@@ -194,49 +152,93 @@ class Selection:
 def select_history(inventory: Inventory, reached: Sequence[HostFacts], capabilities: Capabilities) -> Selection:
     """Return the history of the named survivor, or else the recommended one, and any decision that is missing."""
     discarded = _find_discarded_earlier(inventory, reached, capabilities)
-    histories = _group_undecided(inventory, reached, discarded, can_compare=capabilities.compare is not None)
-    if not histories:
-        return Selection(settled=tuple(discarded))
+    is_final = _is_discard_final(discarded, reached, capabilities)
+    records = _list_records(inventory, reached, discarded)
+    records += [replace(record_host(facts), is_given_up=True, may_have_changed=not is_final) for facts in discarded]
+    compare = _Rivals(capabilities.compare, can_compare=capabilities.compare is not None)
+    decision = decide(records, compare, Terms(inventory.consent, shares_past=False))
 
-    keeping = partial(compare_histories, histories=histories, compare=capabilities.compare)
-    named = _find_named_history(inventory, histories)
-    kept = named or _recommend(inventory, _find_originals(histories), keeping)
-
-    # A database without a WAL is in no history, but accepting the loss of the others would give it up too.
-    database = None if named else _find_newer_database(inventory, reached, kept)
-    if database:
-        kept = _find_history_of(database, histories) or kept
-        if database.name == inventory.consent.survivor_for(LossKind.ORIGINAL_DATA):
-            named = kept
-    selection = keeping(kept)
-
-    # These two questions are not asked again about data that was discarded earlier. Only its loss still counts.
-    needs_choice = _needs_choice(inventory, kept, selection)
-    strangers = _unnamed_foreign_hosts(inventory, kept, selection)
-    if _is_discard_final(discarded, reached, capabilities):
-        selection = replace(selection, settled=tuple(discarded))
-    else:
-        compared_again = compare_histories(kept, group_by_history(discarded), capabilities.compare)
-        selection = replace(selection, others=selection.others + compared_again.others)
-
-    if not strangers and _is_decided(inventory, selection, is_named=named is not None, needs_choice=needs_choice):
+    settled = tuple(discarded) if is_final or decision.kept is None else ()
+    selection = Selection(decision.kept, decision.others, settled, alternatives=decision.alternatives)
+    if decision.recommended is None or decision.subject is None:
         return selection
-
-    # A decision is missing. The flags that are offered keep a survivor that the operator has already named.
-    survivor = database.name if database else _propose_survivor(kept)
-    if named and inventory.etcd.survivor:
-        survivor = inventory.etcd.survivor
-    flags = Decisions(survivor=survivor, replace=strangers)
+    # The flags that are offered keep a survivor that the operator has already named.
+    survivor = inventory.consent.survivor if decision.is_named else decision.subject.name
+    flags = Decisions(survivor=survivor, replace=decision.strangers)
     if selection.losing:
         flags |= flags_for(LossKind.OTHER_HISTORY, survivor)
-    advice = _describe_recommendation(inventory, histories, keeping, kept, survivor)
-    if database:
-        advice = (
-            f"The recommended survivor is {survivor}. It has lost its WAL, but its database is at revision "
-            f"{database.db_only_revision} and can be salvaged."
-        )
-    problem = ask_for_choice(selection, flags, "" if discarded else advice)
-    return replace(selection, alternatives=_compare_alternatives(kept, histories, keeping), problems=(problem,))
+    advice = "" if discarded else _describe_recommendation(decision, decision.recommended, survivor)
+    return replace(selection, problems=(ask_for_choice(selection, flags, advice),))
+
+
+def _list_records(
+    inventory: Inventory, reached: Sequence[HostFacts], discarded: Sequence[HostFacts]
+) -> list[Record[HostFacts]]:
+    """Return the data that there is to choose from."""
+    records = []
+    for facts in _undecided_hosts(inventory, [facts for facts in reached if facts not in discarded]):
+        # Once this recovery has begun to force the data, it counts as the host's own, even if it was a copy.
+        owner = "" if facts.forced_by_marker else find_owner(facts, reached, inventory)
+        is_replaced = inventory.host(facts.name).replace
+        is_unwanted = is_replaced or inventory.consent.is_lost(facts.name)
+        records.append(replace(record_host(facts), owner=owner, is_replaced=is_replaced, is_unwanted=is_unwanted))
+    for facts in reached:
+        # The WAL may be on a disk that is not mounted. That disk has to be mounted rather than the database salvaged.
+        if facts.db_only_revision and not facts.machine.data_hidden:
+            stored = Contents(facts.db_only_revision, facts.keyless)
+            records.append(Record(facts.name, facts, stored=stored, last=(0, facts.db_only_index), is_loose=True))
+    return records
+
+
+class _Rivals(HostComparison):
+    """Adds the evidence that only a choice between histories needs."""
+
+    def has_later_writes(self, record: Record[HostFacts], survivor: Record[HostFacts]) -> bool:
+        if not record.is_loose:
+            return record.is_damaged and has_more_writes(record.source, survivor.source)
+        last_index = 0 if survivor.is_serving or survivor.is_damaged else survivor.last[1]
+        if stored_index(survivor.source) < record.last[1] <= last_index:
+            return False  # The member's WAL has the entries that its database lacks.
+        return record.stored.is_ahead_of(Contents(survivor.stored.revision, survivor.source.keyless))
+
+    def may_continue(self, history: History[HostFacts], loose: Record[HostFacts]) -> bool:
+        database = loose.source
+        listed = database.keyless.member_ids if database.keyless else frozenset()
+        return own_id(history.best.source) in listed and database.unrelated_to.isdisjoint(history.names)
+
+    def may_serve_elsewhere(self, record: Record[HostFacts], kept: Record[HostFacts]) -> bool:
+        listening = record.source.urls_of_members.intersection(record.source.listening_peer_urls)
+        return bool(listening - kept.source.urls_of_members)
+
+    def is_quorum_borrowed(self, kept: History[HostFacts], others: Sequence[History[HostFacts]]) -> bool:
+        return bool(_find_mixed_quorum(kept.sources, [facts for history in others for facts in history.sources]))
+
+    def is_unrelated(
+        self, other: History[HostFacts], kept: History[HostFacts], others: Sequence[History[HostFacts]]
+    ) -> bool:
+        if other.best.source.cluster_id == kept.best.source.cluster_id:
+            return False
+        kept_urls = _known_urls(kept)
+        # A forced member lists only itself, so it may be linked to the kept history only through a third one.
+        related_urls = set(kept_urls)
+        for urls in map(_known_urls, others):
+            if urls & kept_urls:
+                related_urls |= urls
+        return related_urls.isdisjoint(_known_urls(other))
+
+
+def _find_mixed_quorum(kept: Sequence[HostFacts], discarded: Sequence[HostFacts]) -> list[HostFacts]:
+    voters_of_others: set[int] = set()
+    for facts in discarded:
+        if facts.api.is_healthy:
+            voters_of_others |= voter_ids(facts)
+    healthy = [facts for facts in kept if facts.api.is_healthy]
+    in_mixed_quorum = []
+    for facts in healthy:
+        has_own_quorum = len(healthy) >= quorum_of(len(voter_ids(facts)))
+        if own_id(facts) in voters_of_others and not has_own_quorum:
+            in_mixed_quorum.append(facts)
+    return in_mixed_quorum
 
 
 def _find_discarded_earlier(
@@ -254,90 +256,6 @@ def _find_discarded_earlier(
     return discarded
 
 
-def _group_undecided(
-    inventory: Inventory, reached: Sequence[HostFacts], discarded: Sequence[HostFacts], *, can_compare: bool
-) -> list[History]:
-    """Return the histories that there are to choose from."""
-    hosts = _undecided_hosts(inventory, [facts for facts in reached if facts not in discarded])
-    chosen = inventory.consent.survivor_for(LossKind.ORIGINAL_DATA)
-    owners = {}
-    together = []
-    alone = []
-    for facts in hosts:
-        # Once this recovery has begun to force the data, it counts as the host's own, even if it was a copy.
-        if not facts.forced_by_marker:
-            owners[facts.name] = find_owner(facts, reached, inventory)
-        # Members that differ from each other cannot stand for a stopped one that the operator has chosen.
-        if facts.name == chosen and not facts.api.is_healthy and any(map(_is_disputed, hosts)):
-            alone.append(facts)
-        else:
-            together.append(facts)
-    return group_by_history(together, owners, can_compare=can_compare) + group_by_history(alone, owners)
-
-
-def _is_disputed(facts: HostFacts) -> bool:
-    """Return whether a member serves although etcd or the survey has found that the members' data differs."""
-    if not facts.api.is_healthy:
-        return False
-    return has_alarm(facts, CORRUPT) or bool(facts.agreement and facts.agreement.differences)
-
-
-def _find_originals(histories: Sequence[History]) -> Sequence[History]:
-    """Leave out the clusters that emptied hosts have bootstrapped. They lack the old data, whatever their revision."""
-    originals = [history for history in histories if not any(map(history.is_younger, histories))]
-    return originals or histories
-
-
-def _find_named_history(inventory: Inventory, histories: Sequence[History]) -> History | None:
-    """Return the history of the survivor that the operator has named; None if there is none that may be chosen.
-
-    A copy or a bootstrapped cluster takes more consent, and cannot be chosen at all if no user has written to it.
-    """
-    originals = _find_originals(histories)
-    for history in histories:
-        if inventory.etcd.survivor not in history.names:
-            continue
-        if history in originals and not history.is_copy:
-            return history
-        if inventory.consent.allows(LossKind.ORIGINAL_DATA) and not history.is_blank:
-            return history
-    return None
-
-
-def _find_newer_database(inventory: Inventory, reached: Sequence[HostFacts], history: History) -> HostFacts | None:
-    """Return the named or else the newest host that has only a database, if that has more data than a history."""
-    newer = []
-    for facts in reached:
-        # The WAL may be on a disk that is not mounted. That disk has to be mounted rather than the database salvaged.
-        is_available = facts.db_only_revision and not facts.machine.data_hidden
-        if is_available and _is_database_newer(facts, history.best):
-            newer.append(facts)
-    chosen = inventory.consent.survivor_for(LossKind.ORIGINAL_DATA)
-    return max(
-        newer, key=lambda facts: (facts.name == chosen, facts.db_only_revision, facts.db_only_index), default=None
-    )
-
-
-def _is_database_newer(facts: HostFacts, member: HostFacts) -> bool:
-    data = member.data
-    last_index = data.last[1] if data and data.last and not data.is_damaged else 0
-    if stored_index(member) < facts.db_only_index <= last_index:
-        return False  # The member's WAL has the entries that its database lacks.
-    if facts.db_only_revision != revision_of(member):
-        return facts.db_only_revision > revision_of(member)
-    # A change of users, roles or leases does not raise the revision.
-    return bool(find_lacking(member.keyless, facts.keyless))
-
-
-def _find_history_of(database: HostFacts, histories: Sequence[History]) -> History | None:
-    """Return a history whose members a database without a WAL lists. Their WALs may continue it."""
-    listed = database.keyless.member_ids if database.keyless else frozenset()
-    for history in _find_originals(histories):
-        if own_id(history.best) in listed and database.unrelated_to.isdisjoint(history.names):
-            return history
-    return None
-
-
 def _is_discard_final(discarded: Sequence[HostFacts], reached: Sequence[HostFacts], capabilities: Capabilities) -> bool:
     """Return whether the discarded data has been compared for the last time.
 
@@ -350,69 +268,25 @@ def _is_discard_final(discarded: Sequence[HostFacts], reached: Sequence[HostFact
     return has_continued and all(facts.fenced for facts in discarded)
 
 
-def _is_decided(inventory: Inventory, selection: Selection, *, is_named: bool, needs_choice: bool) -> bool:
-    """Return whether the operator has decided enough. A possible loss needs both a named survivor and its acceptance."""
-    if selection.losing:
-        return is_named and inventory.consent.allows(LossKind.OTHER_HISTORY)
-    return is_named or not needs_choice
-
-
-def _propose_survivor(history: History) -> str:
-    """Return the host to name for a history. A voter is preferred, because only a voter can be forced.
-
-    Naming it accepts the loss of what damaged data has beyond it, so such data comes first.
-    """
-    for facts in history.hosts:
-        if history.voter and is_damaged(facts) and has_more_writes(facts, history.voter):
-            return facts.name
-    return (history.voter or history.best).name
-
-
-def _describe_recommendation(
-    inventory: Inventory, histories: Sequence[History], keeping: partial[Selection], kept: History, survivor: str
-) -> str:
+def _describe_recommendation(decision: Decision[HostFacts], recommended: Keeping[HostFacts], survivor: str) -> str:
     """Say which survivor is recommended and why. The operator may have named a host of another history."""
-    recommended = _recommend(inventory, _find_originals(histories), keeping)
-    if recommended is not kept:
-        survivor = _propose_survivor(recommended)
-    if keeping(recommended).losing:
+    if decision.subject and decision.subject.is_loose:
+        return (
+            f"The recommended survivor is {survivor}. It has lost its WAL, but its database is at revision "
+            f"{decision.subject.stored.revision} and can be salvaged."
+        )
+    if recommended.kept and recommended.kept is not decision.kept:
+        survivor = propose_survivor(recommended.kept, _Rivals()).name
+    if recommended.losing:
         return f"The recommended survivor is {survivor}."
     return f"The recommended survivor is {survivor}. It has every write of the others."
 
 
-def _compare_alternatives(
-    kept: History, histories: Sequence[History], keeping: partial[Selection]
-) -> tuple[Selection, ...]:
-    """Return the result of keeping each other undamaged history, so that the operator sees what every choice loses."""
-    return tuple(keeping(other) for other in histories if other is not kept and not is_damaged(other.best))
-
-
-def compare_histories(kept: History, histories: Sequence[History], compare: Compare | None) -> Selection:
-    """Compare one history with the rest."""
-    others = []
-    for history in histories:
-        if history is kept:
-            continue
-        for part in _split_off_damaged(history):
-            others.append((part, _find_shortfall(kept, part, compare)))
-    return Selection(kept, tuple(others))
-
-
-def _split_off_damaged(history: History) -> Iterator[History]:
-    """Yield the undamaged hosts together, and each damaged one alone. It may have keys that its peers never received."""
-    undamaged = tuple(facts for facts in history.hosts if not is_damaged(facts))
-    if undamaged:
-        yield replace(history, hosts=undamaged)
-    for facts in filter(is_damaged, history.hosts):
-        yield replace(history, hosts=(facts,))
-
-
-def _find_shortfall(kept: History, other: History, compare: Compare | None) -> Shortfall:
-    if other.is_blank or is_contained(other.best, kept.best):
-        return Shortfall()  # The WALs already show that nothing is lost, so no key has to be read.
-    if not compare:
-        return Shortfall(doubt="Its keys were not compared.")
-    return compare(kept.best, other.best)
+def compare_histories(
+    kept: History[HostFacts], histories: Sequence[History[HostFacts]], compare: Compare | None
+) -> Selection:
+    """Compare a history that was chosen earlier with the rest."""
+    return Selection(kept, weigh(kept, histories, HostComparison(compare)).others)
 
 
 def _can_have_leader(hosts: Sequence[HostFacts]) -> bool:
@@ -473,119 +347,29 @@ def _undecided_hosts(inventory: Inventory, reached: Sequence[HostFacts]) -> list
     return [facts for facts in reached if facts.name in names or (facts.name == chosen and has_history(facts))]
 
 
-def _recommend(inventory: Inventory, histories: Sequence[History], keeping: partial[Selection]) -> History:
-    """Return a history that contains the others, the working quorum's if possible, or else the one with the most data."""
-    undamaged = [history for history in histories if not is_damaged(history.best)] or histories
-    ranked = sorted(undamaged, key=partial(_rank, inventory))
-    damaged = [history for history in histories if history not in undamaged]  # Keeping one takes a salvage.
-    for history in (*ranked, *damaged):
-        if not keeping(history).losing:
-            return history
-
-    # Every choice loses writes, so the operator has to decide. The revision only suggests where most was written.
-    # That is not enough to advise a salvage, which must also lose fewer keys than any other choice.
-    fewest = min(keeping(history).lost_keys for history in ranked)
-    # A count of 0 means here that the keys could not be compared.
-    worth_salvaging = [history for history in damaged if 0 < keeping(history).lost_keys < fewest]
-    wanted = [history for history in ranked + worth_salvaging if not _is_unwanted(inventory, history)] or ranked
-    return max(
-        wanted, key=lambda history: (revision_of(history.best), history.is_serving, -len(keeping(history).losing))
-    )
-
-
-def _rank(inventory: Inventory, history: History) -> tuple[int, ...]:
-    """Return the order of preference among histories that lose nothing. The lowest comes first."""
-    return (
-        _is_unwanted(inventory, history),  # The operator means to do without these hosts.
-        not history.voter,  # A new cluster can be forced only on a voter.
-        history.is_copy,  # A copy has the ID of another host's member.
-        not history.is_serving,  # Keeping a working quorum spares its clients an outage.
-        -revision_of(history.best),
-        -len(history.hosts),  # Fewer members have to be replaced.
-    )
-
-
-def _is_unwanted(inventory: Inventory, history: History) -> bool:
-    """Return whether all of its hosts are declared lost or to be replaced, perhaps before their data was known."""
-    return all(inventory.consent.is_lost(name) or inventory.host(name).replace for name in history.names)
-
-
-def _needs_choice(inventory: Inventory, kept: History, selection: Selection) -> bool:
-    """Return whether the operator has to name the survivor even if no write is lost."""
-    if selection.in_mixed_quorum:
-        return True  # The kept members serve clients, and would lose their quorum with the discarded ones.
-    return any(_may_be_wanted(inventory, history, kept) for history, _ in selection.others)
-
-
-def _may_be_wanted(inventory: Inventory, history: History, kept: History) -> bool:
-    """Return whether the operator may prefer a history to the kept one."""
-    if history.is_blank:
-        return False  # No user has written to it, so it cannot be chosen at all.
-    if history.is_serving:
-        return True  # Clients may depend on it.
-    if _is_unwanted(inventory, kept):
-        return True  # The operator meant to do without the very hosts that would be kept.
-    if is_damaged(kept.best) and not is_damaged(history.best) and not history.is_younger(kept):
-        return True  # The kept data needs a salvage, and the other could simply start.
-    for facts in history.hosts:
-        if facts.own_marker:
-            return True  # An earlier recovery chose this host.
-        listening = facts.urls_of_members.intersection(facts.listening_peer_urls)
-        if listening - kept.best.urls_of_members:
-            return True  # Its members on unreachable hosts may be serving clients.
-    if kept.is_serving:
-        return False  # The remaining reasons are too weak to question a working quorum.
-    # Someone restored the other history on purpose, or etcd itself doubts the kept one.
-    return any(map(is_restored, history.hosts)) or has_alarm(kept.best, CORRUPT)
-
-
-def _unnamed_foreign_hosts(inventory: Inventory, kept: History, selection: Selection) -> tuple[str, ...]:
-    """Return the hosts of unrelated clusters that no decision names. They may be in the inventory by mistake."""
-    kept_urls = _known_urls(kept)
-    # A forced member lists only itself, so it may be linked to the kept history only through a third one.
-    related_urls = set(kept_urls)
-    for history, _ in selection.others:
-        urls = _known_urls(history)
-        if urls & kept_urls:
-            related_urls |= urls
-
-    strangers = []
-    for history, lacks in selection.others:
-        if not lacks.is_loss:
-            continue  # Discarding it loses nothing, even if it is another cluster's.
-        if history.best.cluster_id == kept.best.cluster_id or _known_urls(history) & related_urls:
-            continue  # It has split from the kept cluster.
-        # A common key or `--accept-loss` is enough for a stopped cluster. A running one may serve another application.
-        is_dispensable = lacks.has_common_key or inventory.consent.allows(LossKind.UNRELATED_CLUSTER)
-        if is_dispensable and not history.best.processes:
-            continue
-        strangers += [name for name in history.names if not inventory.host(name).replace]
-    return tuple(strangers)
-
-
-def _known_urls(history: History) -> set[str]:
+def _known_urls(history: History[HostFacts]) -> set[str]:
     """Return the URLs in a history's member lists and settings, except loopback URLs, which any two clusters can share."""
     urls: set[str] = set()
-    for facts in history.hosts:
+    for facts in history.sources:
         urls.update(facts.urls_of_members, facts.conf.peer_urls)
         urls.update(url for _, url in facts.conf.initial_cluster)
     return {url for url in urls if host_of(url) not in THIS_MACHINE}
 
 
-def _origin(history: History, histories: Sequence[History]) -> str:
-    if any(map(history.is_younger, histories)):
+def _origin(history: History[HostFacts], histories: Sequence[History[HostFacts]]) -> str:
+    if any(is_younger(history, other, HostComparison()) for other in histories):
         return "bootstrapped"
     if history.is_copy:
         return "copied"
-    if any(facts.forced or forced_changes(facts) for facts in history.hosts):
+    if any(facts.forced or forced_changes(facts) for facts in history.sources):
         return "forced"
-    if any(map(is_restored, history.hosts)):
+    if any(map(is_restored, history.sources)):
         return "restored"
     return "-"
 
 
-def _describe_kubernetes(history: History) -> Iterator[str]:
-    data = history.best.on_disk
+def _describe_kubernetes(history: History[HostFacts]) -> Iterator[str]:
+    data = history.best.source.on_disk
     if data is not None and data.is_bare_control_plane:
         yield " contains only what Kubernetes creates by itself."
     elif data is not None and data.is_kubernetes and data.user_keys:

@@ -1,17 +1,6 @@
-"""Choose the survivor: the member whose data becomes the new cluster.
+"""Describe the members that could be forced, ask `decide` for the survivor, and word the result.
 
-Invariant: no reached member can keep more of the Raft log's requests than the survivor, unless the operator accepts
-that loss. Members are ranked as in a Raft election, by the term and then the index of their last WAL entry.
-A member on which a forced start would panic, or would keep wrong entries, is never chosen.
-
-This is the last step in choosing the data: `assessment` has already kept one history and found its faulty members.
-`candidates` ranks the members with readable data, and `choose_survivor` applies these rules in order:
-
-1. Only a voter with intact data and no `Candidate.refusal` is eligible.
-2. If none is eligible, or the operator insists on data that no eligible member has, a salvage is needed. So it is if a
-   host that `--lost` names has more data, unless the operator accepts that loss.
-3. The survivor is the host that the operator has named, or else the eligible member of the highest rank.
-4. If any candidate has more data, eligible or not, the operator must name the survivor and accept the loss.
+Invariant: a member on which a forced start would panic, or would keep wrong entries, is never eligible.
 
 What a forced start keeps follows `restartAsStandaloneNode` in etcd's etcdserver/raft.go. The *tail* of a WAL is its
 entries above the commit index on disk; some of them may have been acknowledged (docs/design/wal.md).
@@ -31,6 +20,9 @@ from requorum.etcd.api.responses import Member
 from requorum.etcd.snapshot import LATEST
 from requorum.etcd.storage.data_dir import DataDir
 from requorum.etcd.storage.uncommitted import Tail
+from requorum.etcd.survival.comparison import Comparison
+from requorum.etcd.survival.decision import Question, Terms, decide
+from requorum.etcd.survival.records import Contents, Record, Source
 from requorum.hosts.diagnosis.lineage import is_half_forced, last_committed
 from requorum.hosts.diagnosis.wording import acceptance, selection
 from requorum.hosts.facts.host import HostFacts
@@ -102,8 +94,18 @@ class Candidate:
 
     @property
     def rank(self) -> tuple[int, ...]:
-        """The sort key, greater being better: extent, Raft's order, an earlier choice, committed index, revision."""
-        return (*self.extent, *self.last, self.is_marked, self.committed, self.revision)
+        return self.as_record(self).rank
+
+    def as_record(self, source: Source) -> Record[Source]:
+        return Record(
+            self.name,
+            source,
+            stored=Contents(self.revision),
+            last=self.last,
+            committed=self.committed,
+            keepable=self.extent,
+            was_chosen=self.is_marked,
+        )
 
     @property
     def max_revision(self) -> int:
@@ -223,85 +225,49 @@ def choose_survivor(
     `is_behind` says that damaged data has more writes, whose loss the operator has accepted.
     """
     eligible = [candidate for candidate in ranked if candidate.name in intact and not candidate.refusal]
-    refusals = _describe_refusals(ranked)
-    demanded = _find_demanded(inventory, ranked)
-    problem = _check_lost_hosts(inventory, ranked, eligible) or _check_forceable(ranked, eligible, demanded)
-    if problem:
-        return Choice(refusals, problems=(problem,))
+    records = []
+    for candidate in ranked:
+        stays_stopped = inventory.consent.keeps_stopped(candidate.name)
+        records.append(
+            replace(candidate.as_record(candidate), is_eligible=candidate in eligible, stays_stopped=stays_stopped)
+        )
+    decision = decide(records, _ByExtent(), Terms(inventory.consent, forces=True))
+    chosen = decision.survivor.source if decision.survivor else ranked[0]
+    if decision.subject is None:
+        return _explain_choice(
+            inventory, chosen, eligible, ranked, is_behind=is_behind, lacks_entries=bool(decision.later)
+        )
 
-    chosen = _pick_eligible(inventory.etcd.survivor, eligible, demanded)
-    if chosen is None:
-        return Choice(refusals, problems=(_survivor_not_eligible(inventory, eligible),))
+    subject = decision.subject.source
+    if decision.question is Question.NOT_FORCEABLE:
+        problem = ask_for_salvage("no-eligible-survivor", "The newest data cannot be forced safely.", subject)
+    elif decision.question is Question.NOT_ELIGIBLE:
+        problem = _survivor_not_eligible(inventory, eligible)
+    elif decision.question is Question.BEHIND:
+        rivals = [record.source for record in records if record is decision.subject or not record.stays_stopped]
+        problem = _survivor_behind(inventory, chosen, eligible, rivals)
+    else:
+        problem = _ask_about_lost_host(subject, eligible)
+    return Choice(_describe_refusals(ranked), problems=(problem,))
 
-    # What only a lost host has is settled, but the loss that is stated has to include it.
-    staying = [candidate for candidate in ranked if not inventory.consent.keeps_stopped(candidate.name)]
-    rivals = staying if inventory.consent.allows(LossKind.DAMAGED_MEMBER) else ranked
-    if _is_behind(chosen, rivals) and not inventory.consent.allows(LossKind.NEWER_WAL):
-        return Choice(refusals, problems=(_survivor_behind(inventory, chosen, eligible, rivals),))
-    return _explain_choice(inventory, chosen, eligible, ranked, is_behind=is_behind)
+
+class _ByExtent(Comparison[Candidate]):
+    def has_later_writes(self, record: Record[Candidate], survivor: Record[Candidate]) -> bool:
+        if record.source.fault and _adds_only_an_election(record.source, survivor.source):
+            return False  # That entry contains no write.
+        return record.keepable > survivor.keepable
 
 
-def _check_lost_hosts(
-    inventory: Inventory, ranked: Sequence[Candidate], eligible: Sequence[Candidate]
-) -> Problem | None:
-    """Ask about the data of a host that `--lost` names, if it has more than any member that can be forced.
-
-    That host must not be started, so only a replay of its WAL on the other hosts keeps its writes.
-    """
-    lost = [candidate for candidate in ranked if inventory.consent.keeps_stopped(candidate.name)]
-    if not lost:
-        return None
-    newest = _best(lost)
+def _ask_about_lost_host(newest: Candidate, eligible: Sequence[Candidate]) -> Problem:
+    """Ask about the data of a host that `--lost` names, and that has more than any member that can be forced."""
     replay = command(invocation.command("recovery", to_revision=LATEST))
     keep = lines("To keep that data, rebuild the cluster from it on the other hosts:", replay)
     if not eligible:
         summary = "It is declared lost, but no other host has data from which a new cluster can be forced."
         return Problem("no-eligible-survivor", newest.name, summary, keep, evidence=Evidence.OPERATOR_REQUEST)
-    best = _best(eligible)
-    if inventory.consent.allows(LossKind.DAMAGED_MEMBER) or not _is_behind(best, lost):
-        return None
-    summary = f"It is declared lost, but its data still counts. {_describe_shortfall(best, newest)}"
+    summary = f"It is declared lost, but its data still counts. {_describe_shortfall(_best(eligible), newest)}"
     lose = f"To continue without it, {rerun_with(flags_for(LossKind.DAMAGED_MEMBER))}. The files stay on that host."
     return Problem("damaged-member-ahead", newest.name, summary, lines(keep, lose), evidence=Evidence.OPERATOR_REQUEST)
-
-
-def _find_demanded(inventory: Inventory, ranked: Sequence[Candidate]) -> Candidate | None:
-    """Return the named candidate if the operator insists on its data, whether or not it is eligible."""
-    named = inventory.consent.survivor_for(LossKind.INELIGIBLE_SURVIVOR)
-    return next((candidate for candidate in ranked if candidate.name == named), None)
-
-
-def _check_forceable(
-    ranked: Sequence[Candidate], eligible: Sequence[Candidate], demanded: Candidate | None
-) -> Problem | None:
-    """Ask for a salvage if no member can be forced, or if forcing any of them would lose some of the demanded data."""
-    if eligible and (demanded is None or demanded.extent <= _best(eligible).extent):
-        return None
-    to_salvage = demanded or _best(ranked)
-    return ask_for_salvage("no-eligible-survivor", "The newest data cannot be forced safely.", to_salvage)
-
-
-def _pick_eligible(named: str | None, eligible: Sequence[Candidate], demanded: Candidate | None) -> Candidate | None:
-    """Return the named member, or else the best one; None if the operator's choice cannot be followed."""
-    if named is None:
-        return _best(eligible)
-    for candidate in eligible:
-        if candidate.name == named:
-            return candidate
-    if demanded:
-        # The named host cannot be forced, but `_check_forceable` has shown that the best member has all of its data.
-        return _best(eligible)
-    return None
-
-
-def _is_behind(chosen: Candidate, ranked: Sequence[Candidate]) -> bool:
-    """Return whether another member has more data. One that cannot be forced may still have acknowledged writes."""
-    for other in ranked:
-        if other.fault and _adds_only_an_election(other, chosen):
-            continue  # That entry contains no write.
-        if chosen.extent < other.extent:
-            return True
-    return False
 
 
 def _explain_choice(
@@ -311,10 +277,11 @@ def _explain_choice(
     ranked: Sequence[Candidate],
     *,
     is_behind: bool,
+    lacks_entries: bool,
 ) -> Choice:
     """Return the choice of this survivor, with the evidence for it and what it loses."""
     lacks = _describe_unkeepable(chosen, ranked)
-    if _is_behind(chosen, ranked):
+    if lacks_entries:
         shortfall = _describe_shortfall(chosen, _best(ranked))
         lacks = lines(shortfall, f"They are lost, as {acceptance(inventory)} allows.", lacks)
         reason = f"The operator has selected it and accepts the loss. {shortfall}"
@@ -331,7 +298,7 @@ def _explain_choice(
         *describe_uncommitted(chosen),
     )
     loss = loss_if_forced(chosen, lacks)
-    if _is_behind(chosen, ranked) and chosen.revision < _best(ranked).revision:
+    if lacks_entries and chosen.revision < _best(ranked).revision:
         loss = replace(loss, extent="some")
     return Choice(evidence, chosen, loss)
 

@@ -171,7 +171,6 @@ def _remedy(facts: HostFacts, process: Process) -> str:
             "Its file system was unmounted or mounted over. Restore that mount. To see the present one, run:",
             *(command(f"findmnt -T {directory}") for directory in directories),
         )
-    obstacles = check_can_be_ended(facts)
-    if obstacles:
+    if check_can_be_ended(facts):
         return "Give its `start_command` and `stop_command` at once, so that a recovery can put the open files back."
     return lines("Run a recovery at once. It puts the open files back:", command(invocation.command("recovery")))

@@ -9,9 +9,10 @@ from requorum.common import invocation
 from requorum.common.consent import LossKind, flags_for
 from requorum.common.decisions import Decisions
 from requorum.common.problems import REBUILD, Evidence, Problem
-from requorum.common.text import plural
+from requorum.common.text import name_some, plural
 from requorum.common.wording import command, lines, rerun_with
 from requorum.etcd.storage.data_dir import DataDir
+from requorum.hosts.diagnosis.advice import advise_edit, advise_stop
 from requorum.hosts.diagnosis.hazards.deleted_data import check_can_be_ended
 from requorum.hosts.diagnosis.unreachable import (
     Survey,
@@ -25,7 +26,6 @@ from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.facts.machine.nearby_data import SECONDS, NearbyData
 from requorum.hosts.facts.machine.system import COPY_PREFIX
 from requorum.hosts.facts.without_member import HostWithoutMember
-from requorum.hosts.launchers.advice import advise_edit, advise_stop
 from requorum.inventory import Inventory
 from requorum.run.unknown import UnreachableHost
 
@@ -109,8 +109,7 @@ def describe_extra_writes(copy: NearbyData, *, with_keys: bool = False) -> str:
         subject = f"{copy.folder} (revision {copy.data.revision})"
     text = f"{subject} has up to {plural(extra.count, 'write')} that no member has"
     if with_keys and extra.keys:
-        more = f" and {extra.more_keys} more" if extra.more_keys else ""
-        text += f" (keys: {', '.join(extra.keys)}{more})"
+        text += f" (keys: {name_some(extra.keys, total=len(extra.keys) + extra.more_keys)})"
     return f"{text}."
 
 
@@ -180,10 +179,8 @@ def find_pending_copy(inventory: Inventory, survey: Survey) -> list[Problem]:
     if not path:
         return []
     facts = survey[_chosen_host(inventory)]
-    if isinstance(facts, HostFacts):
-        problems = check_can_be_ended(facts)
-        if problems:
-            return problems
+    if isinstance(facts, HostFacts) and (problems := check_can_be_ended(facts)):
+        return problems
     summary = f"{invocation.name('recovery')} first puts {path} back. The rest can be planned only after that."
     remedy = lines("It asks before it does so. Run:", command(invocation.command("recovery")))
     return undecided_hosts(inventory, survey) or [
@@ -204,11 +201,18 @@ def find_misplaced_data(
         return []
     bootstrapped = [facts for facts in emptied if not is_empty_host(facts)]
     proposal = _propose_copy(inventory, kept, bootstrapped)
+    later_databases = _list_databases_ahead_of_copies(inventory, kept)
     problems = []
     for facts in emptied:
         if inventory.consent.gives_up_unreadable(facts.name) or not _may_have_newer_data(facts, revision):
             continue  # `retired_hosts` still asks about the writes that were read on a lost or replaced host.
         explanation = _explain(facts, revision)
+        if later_databases:  # Only a salvage keeps everything, and `no-usable-data` offers that.
+            summary = explanation.summary
+            if facts.name in later_databases:
+                summary += " It goes further than any copy, so putting one back is not enough."
+            problems.append(_misplaced_problem(facts, summary, Decisions()))
+            continue
         give_up = Decisions(replace=(facts.name,))
         if any(copy.extra and copy.extra.count for copy in facts.left_behind):
             give_up |= flags_for(LossKind.DAMAGED_MEMBER)
@@ -326,6 +330,20 @@ def _last_index(data: DataDir) -> int:
     return max(data.log.last_index if data.log else 0, data.consistent_index or 0)
 
 
+def _list_databases_ahead_of_copies(inventory: Inventory, reached: Sequence[HostFacts]) -> list[str]:
+    """Return the hosts whose database has no WAL and goes beyond the newest copy; none if a member has data."""
+    if not all(map(is_empty_host, reached)):
+        return []
+    hosts = [facts for facts in reached if not inventory.consent.gives_up_unreadable(facts.name)]
+    newest = _newest_own_copy(hosts)
+    if newest is None:
+        return []
+    # A change of users, roles or leases raises only the index, so the revision would not show it.
+    last_index = _last_index(newest.nearby.data)
+    databases = [facts for facts in hosts if facts.db_only_revision and not facts.machine.nearby_data]
+    return [facts.name for facts in databases if facts.db_only_index > last_index]
+
+
 def _propose_copy(
     inventory: Inventory, reached: Sequence[HostFacts], bootstrapped: Sequence[HostFacts]
 ) -> _Proposal | None:
@@ -409,7 +427,7 @@ def _explain(facts: HostFacts, revision: int) -> _Explanation:
         summary = f"Its database is at revision {facts.db_only_revision}, but has no WAL."
         remedy = lines(
             f"Find its WAL and put it back into {conf.wal_dir}.",
-            "If the WAL is gone for good and you need this database, salvage it:",
+            "If the WAL is gone for good, this examines whether the database can be salvaged:",
             salvage_command(),
         )
     else:
@@ -440,5 +458,10 @@ def _advise_on_nearby_data(facts: HostFacts) -> str:
     if _newest_own_copy([facts]):
         return f"To have it put back, {rerun_with(Decisions(survivor=facts.name))}."
     if any(copy.data.unread for copy in facts.nearby_data):  # It may be intact, so it is not called unusable.
-        return "That data could not be fetched. Check the connection and the disk (dmesg), then rerun."
-    return lines("The member cannot start on that data. If you need it, salvage it:", salvage_command())
+        return "That data could not be fetched. Correct what the error names, then rerun."
+    advice = lines("This examines whether a salvage can use that data:", salvage_command())
+    databases = [f"{facts.name}:{copy.folder}/snap/db" for copy in facts.nearby_data if copy.data.db]
+    if databases:
+        restore = invocation.command("plan", restore=databases[0])
+        advice = lines(advice, "This examines that data as a snapshot:", command(restore))
+    return lines("The member cannot start on that data.", advice)

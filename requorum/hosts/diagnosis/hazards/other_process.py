@@ -24,13 +24,10 @@ def find_other_processes(facts: HostFacts) -> list[Problem]:
     """Return a problem for each other etcd, with the member's ports that it holds."""
     problems = []
     for process in other_processes(facts):
-        needed = facts.conf.client_ports | facts.conf.peer_ports
-        held = [listener.port for listener in facts.machine.listeners if listener.pid == process.pid]
-        ports = [str(port) for port in held if port in needed]
         summary = lines(
             "Another etcd is running, which was not started with the member's settings: "
             f"process {process.pid} (data directory {data_directory_of(process) or 'unknown'}).",
-            f"It listens on port {' and '.join(ports)}, which the member is configured to use." if ports else "",
+            describe_held_ports(facts, process),
         )
         remedy = lines(
             "It may belong to another cluster or to a test. Find out what started it:",
@@ -38,4 +35,27 @@ def find_other_processes(facts: HostFacts) -> list[Problem]:
             "Save any data that you need from it. Then stop it, rerun, and keep it stopped until the recovery has ended.",
         )
         problems.append(Problem("second-etcd-process", facts.name, summary, remedy))
-    return problems
+    return problems or _find_foreign_answer(facts)
+
+
+def describe_held_ports(facts: HostFacts, process: Process) -> str:
+    """Return which of the member's ports a process has; empty if it has none."""
+    needed = facts.conf.client_ports | facts.conf.peer_ports
+    held = [listener.port for listener in facts.machine.listeners if listener.pid == process.pid]
+    ports = " and ".join(str(port) for port in held if port in needed)
+    return f"Process {process.pid} listens on port {ports}, which the member is configured to use." if ports else ""
+
+
+def _find_foreign_answer(facts: HostFacts) -> list[Problem]:
+    """Return a problem if the member's client URL leads to another cluster, as a proxy or a forwarded port can."""
+    if facts.foreign_status is None or facts.cluster_id is None:
+        return []
+    summary = (
+        f"An etcd of cluster {facts.foreign_status.cluster_id:x} answers at the member's client URL, "
+        f"but the data in {facts.conf.data_dir} is of cluster {facts.cluster_id:x}."
+    )
+    for listener in facts.machine.listeners:
+        if listener.port in facts.conf.client_ports:
+            summary += f" Process {listener.pid} ({listener.program}) has port {listener.port}."
+    remedy = f"Make {', '.join(facts.conf.client_urls)} lead to this host's member, then rerun."
+    return [Problem("port-in-use", facts.name, summary, remedy)]

@@ -1,8 +1,7 @@
 """Check alarms, quotas and disk space, so that the recovered cluster will accept writes.
 
 When any member reaches its quota, etcd raises the NOSPACE alarm, and all members refuse writes until it is cleared,
-even after a restart. `hosts.procedures.quota` repairs that. The manual advice here is for a copy of the runbook that lacks
-the steps of that repair.
+even after a restart. `hosts.procedures.quota` repairs that.
 """
 
 from __future__ import annotations
@@ -10,16 +9,16 @@ from __future__ import annotations
 import re
 from shlex import quote
 
+from requorum.common import invocation
 from requorum.common.problems import Problem
-from requorum.common.wording import lines
+from requorum.common.wording import command, lines
 from requorum.etcd.alarms import NOSPACE
 from requorum.etcd.config.model import EtcdConfig
 from requorum.etcd.config.values import UNLIMITED_QUOTA, parse_quota
+from requorum.hosts.diagnosis.advice import advise_edit, advise_stop
 from requorum.hosts.diagnosis.preflight.space import Use, check_space
-from requorum.hosts.diagnosis.wording import etcdctl
 from requorum.hosts.facts.bump import bump_stage
 from requorum.hosts.facts.host import HostFacts
-from requorum.hosts.launchers.advice import advise_edit, advise_stop
 from requorum.remote.probes.space import SEGMENT
 
 QUOTA = "quota-backend-bytes"
@@ -35,34 +34,11 @@ _LARGEST_ADVISED_QUOTA = 8 << 30
 _QUOTA_FLAG = re.compile(r"--?quota-backend-bytes(?:=| +)[\"']?([+-]?\d\w*)")
 
 
-def nospace_note(conf: EtcdConfig) -> str:
-    """Return what is left to do after the recovery has cleared the NOSPACE alarm."""
-    return lines(
-        "The database had reached its quota, and the NOSPACE alarm is now cleared. "
-        "Reclaim the space once the cluster is at full membership.",
-        _reclaim_space(conf),
-    )
-
-
 def nospace_remedy(conf: EtcdConfig) -> str:
     """Return how to clear the NOSPACE alarm of a cluster that has a quorum."""
     return lines(
-        _reclaim_space(conf),
-        f"If the quota is too small, raise {conf.locate(QUOTA)}. "
-        "Edit and restart one member at a time, each after the previous one responds.",
-        "Then clear the alarm:",
-        etcdctl(conf, "alarm disarm"),
-    )
-
-
-def _reclaim_space(conf: EtcdConfig) -> str:
-    return lines(
-        f"On the host of member {conf.name}, read the current revision:",
-        etcdctl(conf, "endpoint status -w json"),
-        "Compact the database at that revision:",
-        etcdctl(conf, "compact REVISION"),
-        "Defragment that member, then each of the others with its own endpoint:",
-        etcdctl(conf, "defrag"),
+        f"If the current keys need more room, raise {conf.locate(QUOTA)}. To free space and disarm the alarm, run:",
+        command(invocation.plain("recovery")),
     )
 
 

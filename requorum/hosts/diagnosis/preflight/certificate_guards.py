@@ -26,6 +26,7 @@ from requorum.hosts.diagnosis.preflight.certificate_files import (
     trust_of,
     written_files,
 )
+from requorum.hosts.diagnosis.preflight.certificate_settings import check_file_settings
 from requorum.hosts.facts.host import HostFacts
 
 _SAFE_ENTRY = re.compile(r"[A-Za-z0-9.:*_/@%+~=-]+")
@@ -39,6 +40,8 @@ def check_replaceable(
 
     Only an old certificate that `member` trusts has content to keep.
     """
+    if wrong_settings := check_file_settings(host):
+        return wrong_settings  # The files may be valid, and the setting would stay wrong.
     reasons: list[str] = []
     for kind in kinds:
         old = find_kept_certificates(host, kind, trust_of(member, kind, reached.values()))

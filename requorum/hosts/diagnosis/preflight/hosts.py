@@ -10,6 +10,7 @@ from pathlib import PurePosixPath
 
 from requorum.common.parsing.backup_names import BACKUP_STEM
 from requorum.common.problems import ETCD_GUIDE, Problem
+from requorum.common.text import name_some
 from requorum.common.wording import as_sentence, command, lines
 from requorum.etcd.api.responses import Member
 from requorum.etcd.config.editable import editable_paths
@@ -19,6 +20,7 @@ from requorum.etcd.storage.backend import DbMember
 from requorum.etcd.tls.certificates import trust_mismatch
 from requorum.etcd.tls.clocks import MAX_CLOCK_SKEW_SECONDS
 from requorum.etcd.versions import OLDEST, capabilities, release_of, shown
+from requorum.hosts.diagnosis.advice import advise_edit, advise_restart
 from requorum.hosts.diagnosis.bump import can_bump
 from requorum.hosts.diagnosis.hazards.deleted_data import check_data_directory
 from requorum.hosts.diagnosis.hazards.other_process import other_processes
@@ -43,12 +45,12 @@ from requorum.hosts.diagnosis.wording import read_only_advice
 from requorum.hosts.facts.bump import has_bump_copy
 from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.facts.member_process import has_wal_elsewhere
-from requorum.hosts.launchers.advice import advise_edit, advise_restart
 from requorum.hosts.launchers.facts.discovery_errors import advise_commands
 from requorum.hosts.launchers.facts.observed import launcher_of
 from requorum.hosts.launchers.facts.offline import advise_by_hand
 from requorum.hosts.launchers.facts.process import FORCE_FLAG, Process
 from requorum.remote.probes.space import Place, check_room
+from requorum.remote.probes.volatile import check_lasting
 
 SANDBOX_BYTES = 128 << 20
 """The bytes that a sandbox etcd preallocates in addition to its data: a new WAL segment and the next one."""
@@ -210,15 +212,12 @@ def _check_no_yaml_config(facts: HostFacts) -> list[Problem]:
     places += [f"set in {path}" for path in facts.unit.config_file]
     if not places:
         return []
-    return [
-        Problem(
-            "config-yaml-unsupported",
-            facts.name,
-            f"etcd is started with a YAML configuration file ({', '.join(places)}). "
-            "It would ignore the variable with which Requorum forces a new cluster.",
-            f"Requorum cannot recover an etcd that is started in this way. Follow {ETCD_GUIDE}.",
-        )
-    ]
+    summary = (
+        f"etcd is started with a YAML configuration file ({', '.join(places)}). "
+        "It would ignore the variable with which Requorum forces a new cluster."
+    )
+    remedy = f"Requorum cannot recover an etcd that is started in this way. Follow {ETCD_GUIDE}."
+    return [Problem("config-yaml-unsupported", facts.name, summary, remedy)]
 
 
 def _check_force_flag(facts: HostFacts, *, will_start: bool) -> list[Problem]:
@@ -236,15 +235,12 @@ def _check_force_flag(facts: HostFacts, *, will_start: bool) -> list[Problem]:
     if facts.conf.launch is not None:
         return []  # etcd's command is among the settings, so Requorum overrides the flag itself.
     if facts.has_flag(FORCE_FLAG):
-        return [
-            Problem(
-                "force-flag-disabled",
-                facts.name,
-                f"--{FORCE_FLAG} is on etcd's command line, set to false. "
-                "etcd would ignore the variable with which Requorum forces a new cluster, or refuse to start.",
-                advise_edit(facts, {FORCE_FLAG: None}),
-            )
-        ]
+        summary = (
+            f"--{FORCE_FLAG} is on etcd's command line, set to false. "
+            "etcd would ignore the variable with which Requorum forces a new cluster, or refuse to start."
+        )
+        remedy = advise_edit(facts, {FORCE_FLAG: None})
+        return [Problem("force-flag-disabled", facts.name, summary, remedy)]
     return []
 
 
@@ -265,7 +261,8 @@ def _check_settings(facts: HostFacts) -> list[Problem]:
     has_unread_flag = conf.launch is None and "-wal-dir" in facts.unit.exec_start
     in_use = [process.setting("wal-dir") for process in facts.processes if has_wal_elsewhere(facts, process)]
     if has_unread_flag or in_use:
-        summary = f"etcd writes its WAL to another directory than its settings specify: {conf.wal_dir}."
+        used = ", ".join(directory or "its data directory" for directory in in_use) or "the `--wal-dir` of its unit"
+        summary = f"etcd writes its WAL to {used}, but its settings specify {conf.wal_dir}."
         remedy = f"Set {conf.locate('wal-dir')} to the value of `--wal-dir` in the unit. Do not restart etcd."
         if in_use:
             remedy = advise_edit(
@@ -318,14 +315,9 @@ def _check_member_name(facts: HostFacts) -> list[Problem]:
     try:
         conf.edits({"initial-cluster": conf.name})
     except ConfigError as error:
-        return [
-            Problem(
-                "member-name-invalid",
-                facts.name,
-                f"The member's name cannot go into the member list. {as_sentence(str(error))}",
-                advise_renaming(facts),
-            )
-        ]
+        summary = f"The member's name cannot go into the member list. {as_sentence(str(error))}"
+        remedy = advise_renaming(facts)
+        return [Problem("member-name-invalid", facts.name, summary, remedy)]
     return []
 
 
@@ -400,14 +392,11 @@ def check_backup_not_shared(facts: HostFacts, backed_up: Iterable[HostFacts], ba
     others = [host.name for host in backed_up if host.name != facts.name and host.machine.backup_remote == share]
     if not others:
         return []
-    return [
-        Problem(
-            "backup-directory-shared",
-            facts.name,
-            f"The backup directory {backup} is shared by {', '.join((facts.name, *others))} ({share}).",
-            "Set `backup.directory` to a path that is separate on each host. A different symlink on each host also works.",
-        )
-    ]
+    summary = f"The backup directory {backup} is shared by {', '.join((facts.name, *others))} ({share})."
+    remedy = (
+        "Set `backup.directory` to a path that is separate on each host. A different symlink on each host also works."
+    )
+    return [Problem("backup-directory-shared", facts.name, summary, remedy)]
 
 
 def check_forceable(facts: HostFacts) -> list[Problem]:
@@ -422,14 +411,9 @@ def check_forceable(facts: HostFacts) -> list[Problem]:
     # A forced start reads only the membership changes after the last snapshot.
     if not any(change.kind == "add-learner" and change.index > log.snapshot_index for change in log.conf_changes):
         return []
-    return [
-        Problem(
-            "force-crashes-with-learner",
-            facts.name,
-            f"etcd {version} crashes under --force-new-cluster if its WAL adds a learner, as this one does (etcd issue 12285).",
-            f"{advise_release(facts, '3.4.14 or a later 3.4 release')} Do not start it by hand.",
-        )
-    ]
+    summary = f"etcd {version} crashes under --force-new-cluster if its WAL adds a learner, as this one does (etcd issue 12285)."
+    remedy = f"{advise_release(facts, '3.4.14 or a later 3.4 release')} Do not start it by hand."
+    return [Problem("force-crashes-with-learner", facts.name, summary, remedy)]
 
 
 def consistent_index_notes(facts: HostFacts) -> list[str]:
@@ -616,7 +600,7 @@ def check_joinable(
 def check_storage(joiner: HostFacts, survivor: HostFacts, *, keeps_data: bool) -> list[Problem]:
     """Return why a joining host's etcd could not use the data that it keeps, or could not store the survivor's."""
     if not keeps_data:
-        problems = check_capacity(joiner, survivor)
+        problems = check_capacity(joiner, survivor) + check_lasting(joiner.name, joiner.machine.provisions.volatile)
     elif joiner.machine.provisions.is_data_usable:
         problems = []  # etcd's user has access, for example through a group, so the owner does not matter.
     else:
@@ -664,9 +648,7 @@ def _check_no_unrelated_files(facts: HostFacts) -> list[Problem]:
 
 
 def _abbreviate(names: Sequence[str]) -> str:
-    unique = list(dict.fromkeys(names))
-    more = f" and {len(unique) - _MAX_LISTED} more" if len(unique) > _MAX_LISTED else ""
-    return ", ".join(unique[:_MAX_LISTED]) + more
+    return name_some(list(dict.fromkeys(names)), _MAX_LISTED)
 
 
 def is_added(joiner: HostFacts, survivor: HostFacts, removals: Collection[Member]) -> bool:

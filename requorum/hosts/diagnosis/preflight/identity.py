@@ -6,11 +6,11 @@ import re
 from ipaddress import ip_address
 from urllib.parse import urlsplit
 
-from requorum.common.parsing.urls import host_of
+from requorum.common.parsing.urls import host_of, in_url
 from requorum.etcd.config.values import PEER_URLS, split_urls
+from requorum.hosts.diagnosis.advice import advise_edit
 from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.facts.network.addresses import listens_at
-from requorum.hosts.launchers.advice import advise_edit
 
 _LISTEN = "listen-peer-urls"
 _PLACEHOLDER = "ADDRESS"
@@ -83,4 +83,4 @@ def _is_loopback(host: str) -> bool:
 
 
 def _format_url(scheme: str, host: str, port: int | None) -> str:
-    return f"{scheme}://{f'[{host}]' if ':' in host else host}:{port or 2380}"
+    return f"{scheme}://{in_url(host)}:{port or 2380}"

@@ -16,13 +16,13 @@ from requorum.common.parsing.secrets import HARMLESS_SETTINGS
 from requorum.common.parsing.urls import THIS_MACHINE, host_of
 from requorum.common.problems import Problem
 from requorum.common.wording import command, lines
+from requorum.hosts.diagnosis.advice import advise_restart
 from requorum.hosts.diagnosis.ending import Cause, definition_of, explain_logged
 from requorum.hosts.diagnosis.preflight.start_failures import down_reasons
 from requorum.hosts.diagnosis.wording import names_of
 from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.facts.machine.running import RESERVED_FILES, FailedUrl, RunningEtcd
 from requorum.hosts.facts.network.peers import Outcome
-from requorum.hosts.launchers.advice import advise_restart
 
 
 def is_in_quorum(facts: HostFacts) -> bool:

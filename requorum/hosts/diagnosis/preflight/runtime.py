@@ -5,9 +5,11 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from requorum.common.problems import Problem
+from requorum.common.wording import lines
 from requorum.etcd.api.responses import Member
+from requorum.hosts.diagnosis.advice import advise_edit, format_member_list
+from requorum.hosts.diagnosis.hazards.other_process import describe_held_ports, other_processes
 from requorum.hosts.facts.host import HostFacts
-from requorum.hosts.launchers.advice import advise_edit, format_member_list
 
 
 def runtime_conflicts(reached: Sequence[HostFacts], declared: str) -> list[Problem]:
@@ -37,7 +39,12 @@ def _check_runtime(facts: HostFacts, declared: str) -> list[Problem]:
         problems.append(Problem("runtime-mismatch", facts.name, summary, remedy))
     # A fence holds only one runtime, so another unit could start etcd in the middle of a recovery.
     for other in facts.unit.runtime.other_units:
-        summary = f"etcd runs as a {name} ({evidence}), but {other} is also active or enabled."
+        rivals = [process for process in other_processes(facts) if process.unit == other]
+        state = "runs another etcd" if rivals else "is also active or enabled"
+        summary = lines(
+            f"The member's runtime is {name} ({evidence}), but {other} {state}.",
+            *(describe_held_ports(facts, process) for process in rivals),
+        )
         remedy = (
             f"A host must have only one etcd. Remove the one that does not run your cluster. If that is {other}, run:\n"
             f"  systemctl disable --now {other}"

@@ -12,6 +12,7 @@ from requorum.etcd.tls.certificates import is_address
 from requorum.etcd.versions import release_of, shown
 from requorum.hosts.diagnosis.hazards.misplaced_data import describe_other_data
 from requorum.hosts.diagnosis.preflight.capacity import has_alarm
+from requorum.hosts.diagnosis.preflight.certificate_settings import check_file_settings
 from requorum.hosts.diagnosis.preflight.clocks import clock_of
 from requorum.hosts.diagnosis.preflight.identity import advise_peer_urls
 from requorum.hosts.diagnosis.preflight.space import check_not_full
@@ -157,6 +158,8 @@ def check_ownership(facts: HostFacts) -> list[Problem]:
 
 def check_certificates(facts: HostFacts) -> list[Problem]:
     """Return the problems of a host's certificates. If a wrong clock may be why some are not valid, name it instead."""
+    if wrong_settings := check_file_settings(facts):
+        return wrong_settings
     # The certificates that lack a host's new address are dealt with when that address is adopted.
     moved = facts.move.certificates if facts.move else ()
     return clock_of(facts).judge(lambda now: facts.certificates.problems(facts.conf, now, but=moved, host=facts.name))

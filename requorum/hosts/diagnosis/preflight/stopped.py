@@ -15,7 +15,7 @@ from requorum.common.problems import Problem
 from requorum.common.wording import lines
 from requorum.etcd.config.editable import checksums
 from requorum.etcd.storage.data_dir import DataDir
-from requorum.hosts.diagnosis.ending import causes_of, describe_ending, remedy_for
+from requorum.hosts.diagnosis.ending import causes_of, describe_ending, hints_of, remedy_for
 from requorum.hosts.diagnosis.preflight.links import check_links
 from requorum.hosts.diagnosis.preflight.requirements import check_user_access, denied_directories, new_owner_of
 from requorum.hosts.diagnosis.preflight.running import is_in_quorum, quote_errors, unknown_cause_problem
@@ -23,7 +23,7 @@ from requorum.hosts.diagnosis.preflight.start_failures import check_not_masked, 
 from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.facts.machine.activity import Activity, State
 from requorum.hosts.facts.machine.running import RESERVED_FILES
-from requorum.hosts.facts.state.ending import Ending
+from requorum.hosts.facts.state.ending import Ending, NotStarted
 from requorum.run.diagnosis import RepairWork
 
 START = "start"
@@ -210,7 +210,7 @@ def check_running(members: Sequence[HostFacts], hosts: Sequence[HostFacts]) -> l
         if is_in_quorum(facts):
             continue  # It takes part in Raft, so it is neither loading nor stuck, however busy it looks.
         if activity.state is State.BUSY:
-            summary = "etcd does not serve yet. It is loading its data, defragmenting or receiving a snapshot."
+            summary = "etcd does not serve yet, but it is newly started, or busy with CPU or disk. It may be loading its data."
             problems.append(Problem("member-busy", name, summary, "Let it finish, then rerun."))
         elif activity.state is State.STUCK_IN_IO:
             summary = (
@@ -255,9 +255,7 @@ def describe_failure(facts: HostFacts) -> str:
 def _recorded_failure(facts: HostFacts) -> str:
     """Return how Requorum's own start has failed with the present settings and binary; empty if it has not."""
     work = recorded_start(facts)
-    if work is None:
-        return ""
-    return dict(work.details).get(exit_key(facts), "")
+    return dict(work.details).get(exit_key(facts), "") if work else ""
 
 
 def recorded_start(facts: HostFacts) -> RepairWork | None:
@@ -287,7 +285,12 @@ def exit_problem(facts: HostFacts, reason: str = "") -> Problem:
     Args:
         reason: What a failed start has shown, in case the supervisor and the service log do not tell how etcd ended.
     """
+    is_explained = bool(causes_of(facts) or hints_of(facts))
+    if isinstance(reason, NotStarted) and not is_explained:
+        facts = replace(facts, ending=None)  # It was not etcd that failed, and the reason quotes its starter.
     ended = describe_ending(facts) or reason or describe_failure(facts)
+    if facts.ending and not facts.ending.errors and not is_explained:
+        ended = lines(ended, reason or "The cause is not known.")
     data = facts.data
     if data and _is_at_fault(data):
         summary = lines(ended, f"Its data is at fault: {data.crash.message if data.crash else data.error}")
@@ -300,5 +303,5 @@ def exit_problem(facts: HostFacts, reason: str = "") -> Problem:
         finding = "A copy of its data starts in a sandbox, so the cause is outside the data."
     elif data and data.trial:
         finding += f" A copy could not be tested: {data.trial.obstacle.removesuffix('.')}."
-    remedy = lines(remedy_for(facts, has_shown_error=bool(reason) and ended == reason), "Then rerun this command.")
+    remedy = lines(remedy_for(facts), "Then rerun this command.")
     return Problem(EXITS, facts.name, lines(ended, finding), remedy)

@@ -15,6 +15,7 @@ from requorum.hosts.diagnosis import lineage
 from requorum.hosts.diagnosis.assessment.histories import has_history
 from requorum.hosts.diagnosis.assessment.origins import find_blank_voters
 from requorum.hosts.diagnosis.hazards.misplaced_data import describe_unused_copies
+from requorum.hosts.diagnosis.hazards.old_copies import as_voter
 from requorum.hosts.diagnosis.hazards.other_recoveries import forced_data_unavailable
 from requorum.hosts.diagnosis.hazards.retired_hosts import list_leftovers, list_newer_copies
 from requorum.hosts.diagnosis.lineage import is_half_forced, removals
@@ -26,6 +27,7 @@ from requorum.hosts.facts.marker import FORCED_PATH, Marker, id_of, is_learner, 
 from requorum.hosts.facts.without_member import EmptiedHost, describe_lost, emptied_hosts
 from requorum.inventory import Inventory
 from requorum.run.loss import NO_LOSS, SINCE_FORCED, Loss
+from requorum.run.old_copies import find_doubt, with_doubt
 from requorum.run.outvoted import describe_outvoted, is_outvoted
 from requorum.run.unknown import UnreachableHost
 
@@ -173,7 +175,9 @@ def with_missing_evidence(loss: Loss, survey: Survey, hostless: Sequence[str] = 
         return replace(loss, known=text, why_none="", is_past_unknown=True)
     if unused_copies:
         return replace(loss, known=lines(*unused_copies), why_none="")
-    return loss
+    if any(facts.api.is_healthy for facts in reached):
+        return loss
+    return with_doubt(loss, find_doubt(list(map(as_voter, reached)), len(survey) + len(hostless)))
 
 
 def with_outvoted_hosts(loss: Loss, inventory: Inventory, survey: Survey, kept: Collection[str]) -> Loss:

@@ -4,7 +4,7 @@ Invariant: a new cluster is forced only if every host that might have newer data
 too few voters have their data to form a quorum. Whatever cannot be established is refused. A majority is forced in only
 two cases: `--survivor` asks for it because a start cannot help, or it has a quorum only through emptied voters.
 
-The survivor is chosen in three steps. Each keeps the most data, unless `consent` shows that the operator wants otherwise.
+The survivor is chosen in three steps. Each asks `etcd.survival`, which keeps the most data unless the operator wants otherwise.
 
 1. `assessment.selection` keeps one history. Usually there is only one. Otherwise it is that of the named survivor, or else
    one that has every write of the others. The hosts with another history are discarded, and their data no longer counts.
@@ -27,7 +27,7 @@ from requorum.common.wording import Routine
 from requorum.etcd.storage.data_dir import DataDir
 from requorum.hosts.diagnosis.assessment.capabilities import NO_CAPABILITIES, Capabilities
 from requorum.hosts.diagnosis.assessment.excess import describe_excess
-from requorum.hosts.diagnosis.assessment.histories import History
+from requorum.hosts.diagnosis.assessment.histories import history_of
 from requorum.hosts.diagnosis.assessment.hosts import DataStatus, assess_discarded, note_interference
 from requorum.hosts.diagnosis.assessment.origins import is_empty_control_plane
 from requorum.hosts.diagnosis.assessment.rejoined import find_rejoined_voters
@@ -42,12 +42,11 @@ from requorum.hosts.diagnosis.restores import find_resumable
 from requorum.hosts.diagnosis.unreachable import Survey, reached_hosts
 from requorum.hosts.diagnosis.verdict import evidence, moves, rules, with_quorum, without_quorum
 from requorum.hosts.diagnosis.verdict.members import Hosts, Surveyed, classify
-from requorum.hosts.diagnosis.verdict.result import HostDiagnosis as HostDiagnosis
-from requorum.hosts.diagnosis.verdict.result import diagnose_single_survivor, in_order, unproven
+from requorum.hosts.diagnosis.verdict.result import HostDiagnosis, diagnose_single_survivor, in_order, unproven
 from requorum.hosts.diagnosis.verdict.rules import first_objection
 from requorum.inventory import Inventory
-from requorum.run.loss import SINCE_FORCED, Loss
-from requorum.run.verdict import Verdict as Verdict
+from requorum.run.loss import SINCE_FORCED
+from requorum.run.verdict import Verdict
 
 
 def diagnose(inventory: Inventory, survey: Survey, *, capabilities: Capabilities = NO_CAPABILITIES) -> HostDiagnosis:
@@ -111,7 +110,7 @@ def _find_interrupted_work(surveyed: Surveyed) -> HostDiagnosis | None:
         return None
     proof = (f"The recovery was interrupted while the data on {swapping.name} was being replaced with its copy.",)
     diagnosis = diagnose_single_survivor(surveyed, Verdict.UNFINISHED, swapping.name, SINCE_FORCED, proof)
-    discarded = assess_discarded(Selection(History((swapping,)), settled=bootstrapped))
+    discarded = assess_discarded(Selection(history_of(swapping), settled=bootstrapped))
     problems = first_objection((rules.runtime_conflict, rules.unsupported_host), surveyed)
     return replace(diagnosis, assessments=tuple(discarded)).refused(problems)
 
@@ -193,7 +192,16 @@ def _consider_rejoined_voters(diagnosis: HostDiagnosis, hosts: Hosts) -> HostDia
             return replace(forced, proof=proof, meaning=meaning, settling=rejoined.is_electing)
     if not diagnosis.possible_loss:
         return diagnosis
-    return replace(diagnosis, possible_loss=Loss(rejoined.loss_without_bump, is_past_unknown=True))
+    # This doubt is about the kept history. What is lost with discarded data still holds.
+    loss = replace(
+        diagnosis.possible_loss,
+        known=rejoined.loss_without_bump,
+        why_none="",
+        why_complete="",
+        extent="some" if diagnosis.possible_loss.extent == "some" else "unknown",
+        is_past_unknown=True,
+    )
+    return replace(diagnosis, possible_loss=loss)
 
 
 def _check_stoppable(diagnosis: HostDiagnosis, surveyed: Surveyed) -> HostDiagnosis:

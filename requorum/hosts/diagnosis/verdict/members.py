@@ -16,7 +16,7 @@ from requorum.etcd.api.responses import Member, MemberList
 from requorum.etcd.storage.backend import DbMember
 from requorum.etcd.storage.membership import quorum_of, voters_of
 from requorum.hosts.diagnosis.assessment.capabilities import FREE_SPACE, NO_CAPABILITIES, REPLACE, Capabilities
-from requorum.hosts.diagnosis.assessment.excess import Excess, find_excess, find_kept, find_undecided
+from requorum.hosts.diagnosis.assessment.excess import Excess, find_excess
 from requorum.hosts.diagnosis.assessment.hosts import (
     BOOTSTRAPPED,
     OTHER_HISTORY,
@@ -309,7 +309,7 @@ def classify(
     readable = candidates(current, keep_tail=inventory.etcd.keep_tail)
     ranked = [candidate for candidate in readable if candidate.name not in unwritten]
 
-    # A healthy member is rejected only by a run that has the steps to replace it.
+    # A healthy member is rejected only by a run that may replace it.
     disagreement = None
     rejected = {}
     if REPLACE in capabilities.repairs:
@@ -323,9 +323,8 @@ def classify(
 
     # A member that cannot start may have writes that the sound ones lack. It is replaced once their loss is accepted.
     sound = find_sound(inventory, survey, ranked)
-    excess = find_excess(current, find_kept(inventory, current, sound), capabilities.compare)
-    undecided = find_undecided(excess, inventory, find_begun_replacements(inventory, survey))
-    ahead = [member.host for member in excess if member not in undecided]
+    excess = find_excess(inventory, current, sound, capabilities.compare, find_begun_replacements(inventory, survey))
+    ahead = [member.host for member in excess if member.is_accepted]
     own = assess_hosts(inventory, survey, current, sound, rejected, ahead)
     assessed = {assessment.host: assessment for assessment in own} | other_histories
     return Hosts(
@@ -340,7 +339,7 @@ def classify(
         disagreement=disagreement,
         capabilities=capabilities,
         excess=tuple(excess),
-        undecided_excess=tuple(undecided),
+        undecided_excess=tuple(member for member in excess if not member.is_accepted),
     )
 
 

@@ -13,13 +13,13 @@ from requorum.etcd.config.model import ConfigError, EtcdConfig
 from requorum.etcd.config.values import split_urls
 from requorum.etcd.tls.certificates import PAIRS
 from requorum.hosts.diagnosis.addresses import hosts_in, is_anywhere, missing_listen_addresses
+from requorum.hosts.diagnosis.advice import advise_edit
 from requorum.hosts.diagnosis.preflight.certificates import certificate_orders
 from requorum.hosts.diagnosis.preflight.start_failures import check_peer_listener, check_peer_urls
 from requorum.hosts.diagnosis.verdict.members import Hosts, Outage, Quorum
 from requorum.hosts.diagnosis.wording import names_of
 from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.facts.network.addresses import ADDRESS_SETTINGS, Move
-from requorum.hosts.launchers.advice import advise_edit
 
 
 class _MovedHost(NamedTuple):

@@ -17,7 +17,7 @@ from requorum.common.wording import lines, rerun_with
 from requorum.etcd.api.responses import Member, MemberList
 from requorum.etcd.storage.membership import quorum_of, voters_of
 from requorum.hosts.diagnosis.assessment.hosts import DataStatus
-from requorum.hosts.diagnosis.hazards.misplaced_data import has_unverified_copy
+from requorum.hosts.diagnosis.hazards.old_copies import may_have_old_copy
 from requorum.hosts.diagnosis.keep_stopped import emptied_voter_problems
 from requorum.hosts.diagnosis.lineage import can_follow, removed_by
 from requorum.hosts.diagnosis.preflight.running import check_process, is_in_quorum, unknown_cause_problem
@@ -51,11 +51,10 @@ from requorum.hosts.diagnosis.wording import names_of, salvage_command, selectio
 from requorum.hosts.facts.host import HostFacts
 from requorum.run.diagnosis import ChosenForce
 from requorum.run.loss import Loss
+from requorum.run.old_copies import describe_old_copies
 from requorum.run.verdict import Verdict
 
-_NOT_IN_THIS_RUN = (
-    "`requorum recover` starts stopped members. A copy of the runbook needs test_stopped_members.py for that."
-)
+_NOT_IN_THIS_RUN = "`requorum recover` starts stopped members."
 NO_LOSS = Loss(why_none="The members that keep their data are a majority, so they have every committed write.")
 
 
@@ -80,7 +79,7 @@ def plan_restart(outage: Outage, proof: tuple[str, ...]) -> HostDiagnosis | None
     ordered = in_start_order(facts for facts in hosts.current if facts.name in members)
     stopped = list(filter(is_to_start, ordered))
     if not stopped:
-        return None  # They are running already, or this run lacks the steps to start them.
+        return None  # They are running already, or this run may not start them.
     if len(members) < outage.quorum:
         return None  # They could not elect a leader.
     if _is_overruled_by_survivor(outage, ordered):
@@ -228,8 +227,8 @@ def check_forceable(outage: Outage) -> list[Problem]:
     summary = lines(_describe_majority(intact), *(f"{facts.name}: {describe_failure(facts)}" for facts in intact))
     can_form_quorum = _can_form_quorum(outage)
     # In these two cases a start may well be enough. That this run cannot make it is no reason for a force.
-    lacks_start_steps = any(is_stopped(facts) and not facts.may_start for facts in startable)
-    if hosts.rejoined or (can_form_quorum and lacks_start_steps):
+    may_not_start = any(is_stopped(facts) and not facts.may_start for facts in startable)
+    if hosts.rejoined or (can_form_quorum and may_not_start):
         for facts in startable:
             causes += check_startable(facts)
         return [*causes, Problem("members-stopped", "", summary, f"Do not force a new cluster. {_NOT_IN_THIS_RUN}")]
@@ -364,7 +363,7 @@ def check_failed_member(facts: HostFacts, hosts: Hosts) -> list[Problem]:
         if is_start_futile(facts):
             return [exit_problem(facts)]
         return check_startable(facts)
-    if is_stopped(facts):  # This run lacks the steps to start it.
+    if is_stopped(facts):  # This run may not start it.
         summary = f"etcd does not respond, but it still has its data. {describe_failure(facts)}"
         return [*check_startable(facts), Problem("member-stopped", facts.name, summary, _NOT_IN_THIS_RUN)]
     if is_exiting(facts):  # In a crash loop, whatever else the probes have found is only a symptom.
@@ -391,13 +390,10 @@ def can_leave_unreachable(quorum: Quorum) -> bool:
 
 def _describe_copies(members: list[HostFacts], quorum: int) -> str:
     """Return the possible loss if these members are a majority only with copies that were put back."""
-    copies = [facts.name for facts in members if has_unverified_copy(facts)]
+    copies = [facts.name for facts in members if may_have_old_copy(facts)]
     if len(members) - len(copies) >= quorum:
         return ""
-    return lines(
-        f"The data of {', '.join(copies)} was put back from a copy, which may be old.",
-        "Later writes that no other member has are lost.",
-    )
+    return describe_old_copies(copies)
 
 
 def _find_later_commits(hosts: Hosts, keeping: set[str]) -> dict[str, str]:

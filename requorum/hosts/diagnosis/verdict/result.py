@@ -16,6 +16,7 @@ from requorum.hosts.diagnosis.verdict.members import Surveyed, may_join
 from requorum.inventory import Inventory
 from requorum.run.diagnosis import Diagnosis
 from requorum.run.loss import Loss
+from requorum.run.unknown import UnreachableHost
 from requorum.run.verdict import Verdict
 
 
@@ -27,6 +28,8 @@ class HostDiagnosis(Diagnosis):
     """The hosts whose member was removed and whose old data is still there."""
     unfenced: tuple[str, ...] = ()
     """Those of `stale_members` on which etcd is running or can start."""
+    inaccessible: tuple[UnreachableHost, ...] = ()
+    """The hosts outside the serving cluster that may be up, but cannot be inspected or fenced."""
     left_out: tuple[Problem, ...] = ()
     """Why some hosts of `missing` cannot join, although they are reachable and the inventory allows it."""
     removals: tuple[Member, ...] = ()

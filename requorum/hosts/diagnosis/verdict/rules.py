@@ -23,6 +23,7 @@ from requorum.etcd.alarms import CORRUPT
 from requorum.etcd.api.member_names import member_names
 from requorum.etcd.storage.backend import DbMember
 from requorum.etcd.storage.membership import quorum_of, voters_of
+from requorum.hosts.diagnosis.advice import advise_edit
 from requorum.hosts.diagnosis.assessment.capabilities import REPLACE
 from requorum.hosts.diagnosis.assessment.excess import ask_about_excess
 from requorum.hosts.diagnosis.assessment.histories import has_history
@@ -60,7 +61,6 @@ from requorum.hosts.diagnosis.verdict.restart import can_leave_unreachable, can_
 from requorum.hosts.diagnosis.wording import names_of, restore_command, selection
 from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.facts.state.v2_api import V3_DOWN_ADVICE
-from requorum.hosts.launchers.advice import advise_edit
 from requorum.run.unknown import Needed, UnreachableHost
 
 Subject = TypeVar("Subject")
@@ -88,7 +88,7 @@ def all_objections(rules: Iterable[Rule[Subject]], subject: Subject) -> list[Pro
 def no_host_reached(hosts: Surveyed) -> list[Problem]:
     if hosts.reached:
         return []
-    summary = "No host of the inventory could be reached."
+    summary = "No host of the inventory could be surveyed."
     return [Problem("no-host-reachable", "", summary), *connection_problems(hosts.survey)]
 
 
@@ -169,6 +169,7 @@ def data_not_read(hosts: Surveyed) -> list[Problem]:
     That data may be the newest, even if the host is declared lost. No member may be forced, removed or moved aside
     before it has been read.
     """
+    if_broken = "If its disk hangs or fails, power the host off. The next run then shows how to continue without it."
     return [
         Problem(
             "data-not-read",
@@ -177,7 +178,7 @@ def data_not_read(hosts: Surveyed) -> list[Problem]:
             lines(
                 Needed.DATA.value,
                 "Rerun. If the connection is slow, run from a machine closer to the host.",
-                "If its disk hangs or fails, power the host off. The next run then shows how to continue without it.",
+                if_broken if facts.data.may_be_disk_fault else "",
             ),
         )
         for facts in hosts.reached
@@ -398,7 +399,7 @@ def quorum_depends_on_slow_member(quorum: Quorum) -> list[Problem]:
             "quorum-depends-on-slow-member",
             "",
             f"A quorum needs {needed} members, but only {healthy} responded. "
-            "Another member is voting and did not respond in time.",
+            "Those serve, so a member that did not respond in time must be voting.",
             lines(
                 f"Do not stop or remove {member_names(removals)} yet.",
                 f"Find that member and make it respond. Its service log may report a slow disk. {RERUN}",
@@ -489,6 +490,8 @@ def no_usable_data(hosts: Hosts) -> list[Problem]:
         return []
     if hosts.join_rollback is not None:
         return []  # The rollback has its survivor already.
+    if any(isinstance(host, UnreachableHost) and host.is_working for host in hosts.survey.values()):
+        return connection_problems(hosts.survey)  # Nothing speaks against the data of a host that was merely not read.
 
     why = {facts.name: as_sentence(describe_unusable_data(facts)) for facts in current}
     why |= {name: hosts.assessments[name].reason for name in hosts.discarded}
@@ -680,8 +683,8 @@ def _corrupt_alarm(hosts: Hosts, reporting: Sequence[str]) -> list[Problem]:
     keep = flags_for(LossKind.CORRUPT_ALARM, hosts.inventory.etcd.survivor or reporting[0])
     summary = f"The CORRUPT alarm is raised, so members had different data. Reported by {', '.join(reporting)}."
     remedy = f"No other member could be compared. To keep this data and disarm the alarm, {rerun_with(keep)}."
-    if REPLACE not in hosts.capabilities.repairs:  # No flag helps a run that lacks the steps.
-        remedy = "`requorum recover` repairs this. A copy of the runbook needs test_replace_members.py."
+    if REPLACE not in hosts.capabilities.repairs:  # No flag helps a run that may replace no member.
+        remedy = "`requorum recover` repairs this."
         keep = Decisions()
     return [Problem("alarm-corrupt", "", summary, remedy, keep, Evidence.CONFLICTING_DATA)]
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection, Sequence
 from dataclasses import replace
 
+from requorum.common.parsing.urls import THIS_MACHINE
 from requorum.common.problems import Problem
 from requorum.common.wording import Routine
 from requorum.etcd.api.member_names import member_name
@@ -27,7 +28,9 @@ from requorum.hosts.diagnosis.verdict.members import (
 from requorum.hosts.diagnosis.verdict.result import HostDiagnosis, in_order, unproven
 from requorum.hosts.diagnosis.verdict.rules import all_objections, first_objection
 from requorum.hosts.facts.host import HostFacts
+from requorum.hosts.facts.without_member import HostWithoutMember
 from requorum.run.loss import Loss
+from requorum.run.unknown import UnreachableHost
 from requorum.run.verdict import Verdict
 
 _PASSING_SYMPTOMS = ("member-stopped", "client-url-not-serving")
@@ -114,7 +117,23 @@ def _roles_with_quorum(quorum: Quorum, proof: tuple[str, ...]) -> HostDiagnosis:
         removals=tuple(leaving.member for leaving in quorum.to_remove),
         never_written=not quorum.is_written,
         unstarted=unstarted,
+        inaccessible=_find_inaccessible(quorum),
     )
+
+
+def _find_inaccessible(quorum: Quorum) -> tuple[UnreachableHost, ...]:
+    """Return the hosts without a member that give some response, but do not let Requorum in."""
+    inaccessible = []
+    for name, facts in quorum.hosts.survey.items():
+        if name in quorum.member_hosts:
+            continue
+        if isinstance(facts, (HostFacts, HostWithoutMember)):
+            continue  # It was inspected.
+        # A forwarded port refuses connections even if the host behind it is off.
+        is_forwarded = quorum.hosts.inventory.host(name).address in THIS_MACHINE
+        if facts.alive or (facts.is_port_closed and not is_forwarded):
+            inaccessible.append(facts)
+    return tuple(inaccessible)
 
 
 def _find_loss(quorum: Quorum) -> Loss:

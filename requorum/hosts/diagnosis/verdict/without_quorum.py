@@ -14,6 +14,7 @@ from requorum.hosts.diagnosis.assessment.origins import find_blank_voters
 from requorum.hosts.diagnosis.assessment.rejoined import is_about_to_serve
 from requorum.hosts.diagnosis.assessment.survivor import Candidate, choose_survivor
 from requorum.hosts.diagnosis.hazards.misplaced_data import describe_uninspected, has_unverified_copy
+from requorum.hosts.diagnosis.hazards.old_copies import may_have_old_copy
 from requorum.hosts.diagnosis.unreachable import reached_hosts
 from requorum.hosts.diagnosis.verdict import evidence, moves, restart, rules
 from requorum.hosts.diagnosis.verdict.members import ClassifiedMember, Hosts, MemberState, Outage, classify_outage
@@ -22,6 +23,7 @@ from requorum.hosts.diagnosis.verdict.result import HostDiagnosis, diagnose_sing
 from requorum.hosts.diagnosis.verdict.rules import all_objections, first_objection
 from requorum.hosts.diagnosis.wording import acceptance
 from requorum.hosts.facts.host import HostFacts
+from requorum.run.damage import describe_skipped_write
 from requorum.run.diagnosis import ChosenForce
 from requorum.run.loss import JOIN_ROLLBACK_LOSS, SINCE_FORCED, Loss, Unread
 from requorum.run.verdict import Verdict
@@ -139,6 +141,8 @@ def _has_dropped_voters(outage: Outage) -> bool:
 
 def _is_accounted_for(voter: ClassifiedMember, survivor: Candidate) -> bool:
     """Return whether a voter's writes are known. Even beside a damaged database, a whole WAL shows where they end."""
+    if voter.facts is not None and may_have_old_copy(voter.facts):
+        return False
     if voter.state in (MemberState.INTACT, MemberState.HALF_FORCED):
         return True
     if voter.state is not MemberState.REPLACED or voter.facts is None:
@@ -203,8 +207,10 @@ def _complete_loss(loss: Loss, outage: Outage, survivor: Candidate) -> Loss:
     """Add what the other hosts and members may have to the loss that the survivor's own data shows."""
     hosts = outage.hosts
     ignored = describe_uninspected(reached_hosts(outage.survey), hosts.emptied, hosts.inventory, survivor.revision)
-    notes = [ignored]
-    if loss.extent == "none" and (ignored or outage.unverified):
+    versions = {facts.name: facts.machine.etcd_version for facts in reached_hosts(outage.survey)}
+    skipped = describe_skipped_write(versions[survivor.name])
+    notes = [ignored, skipped]
+    if loss.extent == "none" and (ignored or skipped or outage.unverified):
         loss = replace(loss, extent="unknown")
     for member in outage.unverified:
         notes.append(

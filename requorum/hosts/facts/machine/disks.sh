@@ -1,12 +1,16 @@
 # shellcheck shell=bash
 # Print the file systems of the data, the backup and the WAL, which requirements.py parses.
-# It needs `nearest` and these variables from system.sh.
+# It needs `print_mounts`, and `nearest` and these variables from system.sh.
 
 : "${data=}" "${wal=}" "${backup=}" "${wal_needed=}" "${near=}"
 
 print_disks() {
     print_disk data "${data:-/var/lib/etcd}"
     print_disk backup "$backup"
+    # `member` and its entries may be links to other file systems.
+    if [ -n "$data" ]; then
+        print_mounts "$data/member/snap" "$wal"
+    fi
     if [[ $wal/ != "$data"/* ]]; then
         print_disk wal "$wal"
         print_wal_size

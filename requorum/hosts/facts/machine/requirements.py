@@ -9,6 +9,7 @@ from dataclasses import dataclass
 
 from requorum.common.shell import shell_script
 from requorum.remote.probes.disk import Room
+from requorum.remote.probes.volatile import PRINT_MOUNTS, Volatile, find_volatile
 
 PACKAGES = {
     "coreutils": (
@@ -22,21 +23,23 @@ PACKAGES = {
     "gzip": "gzip",
     "iproute2": "ip",
     "openssl": "openssl",
+    "perl": "perl",
     "sed": "sed",
     "tar": "tar",
     "util-linux": "flock mount setpriv unshare",
 }
 PACKAGE_OF = {program: package for package, programs in PACKAGES.items() for program in programs.split()}
 
-MISSING = f"""missing=
+MISSING = rf"""missing=
 for name in {" ".join(PACKAGE_OF)}; do
-  type -P $name > /dev/null || missing+=" $name"
+  type -P $name > /dev/null && continue
+  [[ $name = perl && ! $(sync --version 2> /dev/null) =~ uutils|sync\ 0\. ]] || missing+=" $name"
 done
 echo "missing=$missing"
 """
-"""Shell: prints which of these programs are not installed."""
+"""Shell: prints which of these programs are not installed. Only uutils needs Perl, to notice a failed flush."""
 
-_DISKS = shell_script("hosts/facts/machine/disks.sh") + "print_disks\n"
+_DISKS = PRINT_MOUNTS + shell_script("hosts/facts/machine/disks.sh") + "print_disks\n"
 
 _SANDBOX = r"""
 if [ $EUID = 0 ] && type -P unshare > /dev/null; then
@@ -99,6 +102,8 @@ class Provisions:
     """etcd's user was able to read and write all of the member's data, regardless of its owner."""
     has_root_only_data: bool = False
     """Only root can write to some of the member's data. This is read only if etcd runs from an image."""
+    volatile: Volatile | None = None
+    """Where the database or the WAL is, if a reboot empties that place."""
 
     def disk(self, place: str) -> Disk | None:
         return next((disk for disk in self.disks if disk.place == place), None)
@@ -130,6 +135,7 @@ def parse(output: str) -> Provisions:
         ),
         is_data_usable="data_usable" in values,
         has_root_only_data="root_only" in values,
+        volatile=find_volatile(value for key, value in lines if key == "mount"),
     )
 
 

@@ -21,6 +21,7 @@ from requorum.hosts.launchers.facts.read_only import READ_ONLY
 from requorum.hosts.launchers.facts.runtime import ETCD, LOG, MASTER_CONFIG, NO_TOOLS, TOOL
 from requorum.remote.probes.disk import Room
 from requorum.remote.probes.ports import LISTENERS, OTHER_PORTS, Listener, parse_listeners, parse_ports
+from requorum.remote.probes.wal_times import WAL_TIMES, WalTimes, parse_wal_times
 
 COPY_PREFIX = f"{BACKUP_PREFIX}replaced-by-copy-"
 """Begins the directory of the files that a copy has replaced. The last Raft index of that copy and the run follow."""
@@ -65,6 +66,7 @@ def command(backup_directory: str, *, versions: bool = True) -> str:
         + OTHER_PORTS
         + NEARBY
         + READ_ONLY
+        + WAL_TIMES
         + shell_script("hosts/facts/machine/volumes.sh")
         + shell_script("remote/probes/unmounted.sh")
         + assign(backup=backup_directory, backup_stem=BACKUP_STEM, aside_prefix=ASIDE_PREFIX)
@@ -195,6 +197,7 @@ class Machine:
     """The host did not tell its time. `clock` is then the control node's, and is compared with no other."""
     uptime: float = field(default=0.0, compare=False)
     """The seconds since the host was booted; 0 if that is unknown."""
+    wal_times: WalTimes | None = field(default=None, compare=False)
 
     @property
     def data_room(self) -> Room:
@@ -310,6 +313,7 @@ def parse(output: str, known: Machine | None = None, *, now: float = 0.0) -> Mac
             clock=now if clock is None else clock,
             is_clock_unknown=clock is None,
             uptime=_parse_number(values.get("uptime", "")) or 0.0,
+            wal_times=parse_wal_times(values.get("wal_times", "")),
             ports=parse_ports(values["ports"]),
             etcd_version=values["etcd"],
             etcdctl_version=values["etcdctl"],

@@ -58,6 +58,7 @@ print_machine_directories() {
     print_free_space data_free "${data:-/var/lib/etcd}"
     print_data_size
     print_data_entries
+    print_wal_times "$wal"
     print_foreign_owner
     print_backup_place
     print_partial_copies

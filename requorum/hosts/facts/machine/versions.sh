@@ -51,18 +51,20 @@ find_version_of_stopped_container() {
     fi
 }
 
+# Print the version that etcdctl or etcdutl reports, or nothing. The path may be empty.
+print_tool_version() {
+    local name=$1 path=$2
+    [ -n "$path" ] || return 0
+    if [[ $(ETCDCTL_API=3 "$path" version 2> /dev/null) =~ $name' version: '([^[:space:]]+) ]]; then
+        echo "${BASH_REMATCH[1]}"
+    fi
+}
+
 find_client_version() {
-    local output
     if is_replaced_by_extraction "$etcdctl" "$etcdctl_path"; then
         etcdctl=
     fi
-    if [ -n "$etcdctl" ]; then
-        output=$(ETCDCTL_API=3 "$etcdctl" version 2> /dev/null)
-        if [[ $output == *'etcdctl version: '* ]]; then
-            output=${output#*'etcdctl version: '}
-            client_version=${output%%$'\n'*}
-        fi
-    fi
+    client_version=$(print_tool_version etcdctl "$etcdctl")
     # Both come from one image, and a crash-looping container may be gone before etcdctl is asked.
     if [[ -z $client_version && ! -e $etcdctl ]] && is_version_assumed; then
         client_version=$server_version
@@ -70,14 +72,10 @@ find_client_version() {
 }
 
 find_utility_version() {
-    local etcdutl output
+    local etcdutl
     etcdutl=$(tool etcdutl) || return 0
     is_replaced_by_extraction "$etcdutl" "$etcdutl_path" && return 0
-    output=$("$etcdutl" version 2> /dev/null)
-    if [[ $output == *'etcdutl version: '* ]]; then
-        output=${output#*'etcdutl version: '}
-        utility_version=${output%%$'\n'*}
-    fi
+    utility_version=$(print_tool_version etcdutl "$etcdutl")
 }
 
 # Succeed if a program of the host does not count, because a recovery extracts that of the image.
@@ -93,20 +91,17 @@ is_replaced_by_extraction() {
 
 # Print the versions of the programs in an image. Fail, and print nothing, if its etcd cannot run.
 print_versions_in_image() {
-    local image_root=$1 name path output version
+    local image_root=$1 name path version tool_version
     path=$(program_in "$image_root" etcd) || return 1
     version=$(etcd_version "$path") || return 1
     [ -n "$version" ] || return 1
     printf '%s\n' "etcd=$version" etcd_from=
     for name in etcdctl etcdutl; do
         choose_program_for_image "$image_root" "$name" "$version"
-        output=
-        [ -z "$path" ] || output=$(ETCDCTL_API=3 "$path" version 2> /dev/null)
-        if [[ $output =~ $name' version: '([^[:space:]]+) ]]; then
-            echo "$name=${BASH_REMATCH[1]}"
-        elif [ "$name" = etcdctl ]; then
-            # The parser requires this line. That of etcdutl is optional.
-            echo etcdctl=
+        tool_version=$(print_tool_version "$name" "$path")
+        # The parser requires the line of etcdctl. That of etcdutl is optional.
+        if [[ -n $tool_version || $name == etcdctl ]]; then
+            echo "$name=$tool_version"
         fi
     done
 }

@@ -9,6 +9,7 @@ from enum import Enum
 from urllib.parse import urlsplit
 
 from requorum.common.shell import assign, shell_script
+from requorum.common.text import align
 from requorum.etcd.config.model import EtcdConfig, is_url
 from requorum.hosts.facts.shell import VALID
 from requorum.remote.probes.names import NAMES
@@ -78,5 +79,4 @@ def parse(output: str, source: str, targets: Sequence[tuple[str, str]]) -> tuple
 def format_table(links: Iterable[Link]) -> str:
     rows = [("FROM", "TO", "PEER URL", "RESULT")]
     rows += [(x.source, x.target, x.url, x.outcome.value + f" ({x.reason})" * bool(x.reason)) for x in links]
-    widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
-    return "\n".join(f"  {'  '.join(map(str.ljust, row, widths))}".rstrip() for row in rows)
+    return "\n".join(f"  {line}" for line in align(rows))

@@ -6,7 +6,6 @@ Source: openshift-ansible, roles/etcd/defaults and roles/etcd/templates/openssl_
 from __future__ import annotations
 
 import base64
-from collections.abc import Sequence
 from dataclasses import dataclass
 from datetime import datetime
 
@@ -16,7 +15,7 @@ from requorum.common.shell import assign, call, shell_script
 from requorum.etcd.tls.pem import certificates_of, is_valid, public_pem
 from requorum.hosts.facts.pki import kubeadm_pki
 from requorum.hosts.facts.pki.kubeadm_pki import KubeadmPki
-from requorum.hosts.facts.pki.pem import WITHOUT_KEYS
+from requorum.hosts.facts.shell import WITHOUT_KEYS
 
 FOLDER = "/etc/etcd/ca"
 CERTIFICATE = f"{FOLDER}/ca.crt"
@@ -139,21 +138,22 @@ NO_CA = Ca()
 def parse(output: str) -> Ca:
     """Parse the output of COMMAND. Raises ValueError for a malformed line."""
     of_kubeadm = []
-    of_keys = []
-    of_folder = []
+    keys = []
+    lines: dict[str, list[str]] = {kind: [] for kind in _LINE_KINDS}
     has_openssl = True
     for line in output.splitlines():
+        kind, _, rest = line.partition(" ")
         if line.startswith(kubeadm_pki.PREFIX):
             of_kubeadm.append(line)
         elif line == f"{_BESIDE}no-openssl":
             has_openssl = False
         elif line.startswith(_BESIDE):
-            of_keys.append(line)
+            keys.append(_parse_key(line))
+        elif kind in lines:
+            lines[kind].append(rest)
         else:
-            of_folder.append(line)
+            raise ValueError(f"expected a line about the CA ({', '.join(_LINE_KINDS)}), found {line[:200]!r}")
 
-    keys = tuple(map(_parse_key, of_keys))
-    lines = _group_by_kind(of_folder)
     settings = []
     for setting in lines["setting"]:
         name, _, value = setting.partition(" ")
@@ -173,20 +173,9 @@ def parse(output: str) -> Ca:
         # The line is there whenever the file is, but it is empty if openssl could not read the key.
         locked=bool(lines["key"]) and not public,
         kubeadm=kubeadm_pki.parse(of_kubeadm),
-        keys=keys,
+        keys=tuple(keys),
         has_openssl=has_openssl,
     )
-
-
-def _group_by_kind(lines: Sequence[str]) -> dict[str, list[str]]:
-    """Return the rest of each line, by its first word. Raises ValueError for an unknown word."""
-    by_kind: dict[str, list[str]] = {kind: [] for kind in _LINE_KINDS}
-    for line in lines:
-        kind, _, rest = line.partition(" ")
-        if kind not in by_kind:
-            raise ValueError(f"expected a line about the CA ({', '.join(_LINE_KINDS)}), found {line[:200]!r}")
-        by_kind[kind].append(rest)
-    return by_kind
 
 
 def _parse_key(line: str) -> CaKey:

@@ -52,19 +52,13 @@ NO_REQUESTS = CertificateRequests()
 
 def parse(output: str) -> CertificateRequests:
     """Parse the output of COMMAND. Raises ValueError for a malformed line."""
-    there = False
-    placed = False
-    untouched = False
+    states = set()
     requests = []
     for line in output.splitlines():
         try:
             match line.split(" "):
-                case ["folder"]:
-                    there = True
-                case ["placed"]:
-                    placed = True
-                case ["untouched"]:
-                    untouched = True
+                case ["folder" | "placed" | "untouched" as state]:
+                    states.add(state)
                 case ["request", kind, encoded] if kind in KINDS:
                     requests.append((kind, base64.b64decode(encoded, validate=True).decode("ascii")))
                 case _:
@@ -73,4 +67,4 @@ def parse(output: str) -> CertificateRequests:
             raise ValueError(
                 f"expected a line about {FOLDER} (folder, request, placed, untouched), found {line[:200]!r} ({error})"
             ) from None
-    return CertificateRequests(there, tuple(requests), placed, untouched)
+    return CertificateRequests("folder" in states, tuple(requests), "placed" in states, "untouched" in states)

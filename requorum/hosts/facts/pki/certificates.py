@@ -9,14 +9,14 @@ from collections.abc import Mapping
 from requorum.common.shell import call, shell_script
 from requorum.etcd.tls.certificates import OUTGOING, PAIRS, CertificateFile, Certificates
 from requorum.hosts.facts.network import peers
-from requorum.hosts.facts.pki.pem import WITHOUT_KEYS
-from requorum.hosts.facts.shell import CTL
+from requorum.hosts.facts.shell import CTL, WITHOUT_KEYS
 from requorum.hosts.launchers.facts.preamble import variable_of
 from requorum.hosts.launchers.facts.process import IS_RUNNING
 from requorum.hosts.launchers.facts.runtime import FIND
 
 _REJECTED = "rejected="
 _LINK = "link="
+_NEARBY = "nearby="
 _OWN_CLIENT = "etcd.auth"
 """This line is printed if the inventory gives Requorum its own client certificate."""
 _ACCESS = re.compile("yes|no(,.+)?|missing|open")
@@ -45,14 +45,24 @@ def parse(output: str) -> Certificates:
     rejected = tuple(kind for kind in PAIRS if f"{_REJECTED}{kind}" in lines)
     link_targets = {}
     file_lines = []
+    nearby: dict[str, list[CertificateFile]] = {"cert-file": [], "key-file": []}
     for line in lines:
-        if line.startswith(_LINK):
+        if line.startswith(_NEARBY):
+            file = _parse_file(line.removeprefix(_NEARBY), {})
+            nearby.get(file.setting, []).append(file)
+        elif line.startswith(_LINK):
             variable, _, target = line.removeprefix(_LINK).partition("=")
             link_targets[variable] = target
         elif line != _OWN_CLIENT and not line.startswith(_REJECTED):
             file_lines.append(line)
     files = tuple(_parse_file(line, link_targets) for line in file_lines)
-    return Certificates(files, _OWN_CLIENT in lines, rejected=rejected)
+    return Certificates(
+        files,
+        _OWN_CLIENT in lines,
+        rejected=rejected,
+        nearby_certificates=tuple(nearby["cert-file"]),
+        nearby_keys=tuple(nearby["key-file"]),
+    )
 
 
 def _parse_file(line: str, link_targets: Mapping[str, str]) -> CertificateFile:

@@ -8,7 +8,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 
 from requorum.common.shell import assign, call, shell_script
-from requorum.hosts.facts.pki.pem import WITHOUT_KEYS
+from requorum.hosts.facts.shell import WITHOUT_KEYS
 from requorum.hosts.launchers.containers.pod_profile import KUBEADM
 from requorum.hosts.launchers.facts.runtime import FIND
 

@@ -92,6 +92,10 @@ class Ending:
     """How often the kubelet has restarted etcd's container, for any reason."""
 
 
+class NotStarted(str):
+    """The report of a start in which etcd was never seen to run."""
+
+
 @dataclass(slots=True)
 class _Run:
     began: float = 0

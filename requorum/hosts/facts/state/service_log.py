@@ -34,7 +34,6 @@ ERRORS_COMMAND = (
 Slow requests are left out, because their lines contain keys. The errors also omit the connections that a probe has
 closed, and the warnings of every ordinary start.
 """
-_TICKS_PER_SECOND = 100
 _SENDER = re.compile(r"\S+ \S+ \S+\[(\d+)\]: ")
 
 LINES = 50_000
@@ -71,7 +70,7 @@ def _select_own_lines(log: str, process: Process, clocks: str) -> str:
         now, uptime = map(float, clocks.split())
     except ValueError:
         return ""
-    started = now - uptime + process.started / _TICKS_PER_SECOND
+    started = now - process.age(uptime)
     with_own_id = []
     since_start = []
     for line in log.splitlines():

@@ -1,6 +1,6 @@
 # shellcheck shell=bash
 # Print what etcdctl supports and what the member reports over the v2 API, which v2_api.py parses.
-# It needs ctl2.sh, `find_runtime` and `etcd_lives`.
+# It needs ctl.sh, ctl2.sh, `find_runtime` and `etcd_lives`.
 
 : "${unit=}" "${with_health=}"
 
@@ -36,6 +36,18 @@ may_answer_v2() {
     fi
 }
 
+# `cluster-health` leaves a v2 request in the WAL, on which etcd 3.6 panics. So 3.5 gets it only if the v3 API fails.
+print_v2_health() {
+    local status health
+    status=$(PATIENCE=1s ctl endpoint status -w json 2> /dev/null)
+    if [[ $status == *'"version":"3.5.'* && $status == *'"leader":'[1-9]* ]] &&
+        health=$(PATIENCE=1s ctl endpoint health 2>&1); then
+        echo "not run, because the v3 API reports: $health"
+    else
+        ctl2_within 2 --timeout 1s cluster-health
+    fi
+}
+
 print_v2_responses() {
     local listing members
     # A read comes first, because it works without a leader. The member list does not.
@@ -46,7 +58,7 @@ print_v2_responses() {
     echo served=yes
     [ -z "$listing" ] || echo keys=yes
     if [ -n "$with_health" ]; then
-        ctl2_within 2 --timeout 1s cluster-health 2>&1 | sed 's/^/health=/' &
+        print_v2_health 2>&1 | sed 's/^/health=/' &
     fi
     if members=$(ctl2 --timeout 1s --total-timeout 2s member list 2> /dev/null); then
         # shellcheck disable=SC2001  # Each line gets the prefix.

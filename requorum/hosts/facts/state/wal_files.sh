@@ -56,8 +56,9 @@ print_wal_segment() {
     fi
     find_trailing_zeros "$segment" "$size" "$same" || return 1
     echo "$segment $size $same $used $stamp" || return 1
+    # Without `fullblock`, the dd of uutils drops the rest of a block that a pipe does not take at once.
     dd if="$segment" skip="$same" count=$((used - same)) \
-        iflag=skip_bytes,count_bytes bs=1M status=none
+        iflag=skip_bytes,count_bytes,fullblock bs=1M status=none
 }
 
 # Set `used` to an offset from which a segment has only zeros. It need not be the first such offset.

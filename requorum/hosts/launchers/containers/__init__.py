@@ -1,1 +1,1 @@
-"""Read the state of containers, Compose projects and static pods. `runtimes` changes them."""
+"""Read the state of containers, Compose projects and static pods. `hosts.runtimes` changes them."""

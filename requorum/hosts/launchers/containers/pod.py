@@ -11,8 +11,13 @@ from requorum.common.shell import assign, call, shell_script
 from requorum.etcd.config.env_file import PATH
 from requorum.hosts.launchers.containers import manifest
 from requorum.hosts.launchers.containers.manifest import SAVED_MANIFEST, Manifest
+from requorum.remote.probes.pod_log import POD_LOGS
 
-FUNCTION = shell_script("hosts/launchers/containers/pod.sh") + assign(saved_manifest=SAVED_MANIFEST, usual_conf=PATH)
+FUNCTION = (
+    shell_script("hosts/launchers/containers/kubelet_settings.sh")
+    + shell_script("hosts/launchers/containers/pod.sh")
+    + assign(saved_manifest=SAVED_MANIFEST, usual_conf=PATH, pod_logs_glob=POD_LOGS)
+)
 """Shell: `static_pod` prints the pod's state like `systemctl show`. Needs `inspect_files`, `etcd_lives`, `find_runtime`."""
 
 SETTLING = ("activating", "deactivating", "reloading")
@@ -29,12 +34,26 @@ def settle_command(unit: str, seconds: int = SETTLE_SECONDS) -> str:
 
 
 @dataclass(frozen=True, slots=True)
+class PodPath:
+    """The kubelet's setting for where it reads static pods."""
+
+    path: str
+    """Empty if it is not set."""
+    file: str
+    is_flag: bool
+
+
+@dataclass(frozen=True, slots=True)
 class Pod:
     manifest: Manifest
     original: Manifest | None = None
     """The original manifest, saved while a recovery has removed the liveness probe."""
     etcdctl_version: str = ""
     """The version of the etcdctl that a `cluster-health` probe runs; empty if no container is running."""
+    other_path: PodPath | None = None
+    """Set if the kubelet is known not to read the manifest's directory."""
+    has_log: bool = True
+    """False if the kubelet's usual place has no log of etcd."""
 
 
 def parse(output: str) -> Pod:
@@ -43,7 +62,10 @@ def parse(output: str) -> Pod:
     kept = manifest.parse(_decode(values["Kept"], SAVED_MANIFEST), SAVED_MANIFEST) if "Kept" in values else None
     path = values.get("Manifest", "")
     current = manifest.parse(_decode(values.get("Text", ""), path), path)
-    return Pod(current, kept, values.get("Probing", ""))
+    other_path = None
+    if "PodPath" in values:
+        other_path = PodPath(values["PodPath"], values.get("PodPathFile", ""), "PodPathFlag" in values)
+    return Pod(current, kept, values.get("Probing", ""), other_path, has_log="PodLog" not in values)
 
 
 def strays(output: str) -> tuple[str, ...]:

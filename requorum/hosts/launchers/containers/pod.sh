@@ -1,11 +1,11 @@
 # shellcheck shell=bash
 # Print the state of etcd's static pod, as `systemctl show` would for a unit.
-# This needs `etcd_lives`, and `inspect_files` from facts/service.sh.
+# This needs `etcd_lives`, kubelet_settings.sh, and `inspect_files` from facts/service.sh.
 
 # `find_runtime` sets these. The unit is the node service.
 : "${unit=}" "${profile=}" "${pod_dir=}" "${pod_manifest=}" "${pod_parked=}" "${pod_aside=}"
 # These come from pod.py.
-: "${saved_manifest=}" "${usual_conf=}"
+: "${saved_manifest=}" "${usual_conf=}" "${pod_logs_glob=}"
 
 # Succeed if the name or the label of etcd's pod appears anywhere in a manifest. A volume, container
 # or selector of another pod may match too, so `strays` in pod.py makes the final decision.
@@ -91,8 +91,12 @@ static_pod() {
         echo "Kept=$(base64 -w0 < "$saved_manifest")"
     fi
     print_other_manifests "$manifest"
-    # kubeadm's settings are all in the manifest, which the control node parses.
-    [ "$profile" = openshift ] || return 0
+    if [ "$profile" = kubeadm ]; then
+        print_other_pod_path
+        compgen -G "$pod_logs_glob/*.log" > /dev/null || echo PodLog=no
+        # etcd's settings are all in the manifest, which the control node parses.
+        return 0
+    fi
     echo "EnvironmentFiles=$usual_conf (ignore_errors=no)"
     inspect_files "$manifest" "$usual_conf"
     # Whether `cluster-health` needs every member depends on the version of etcdctl.

@@ -1,7 +1,7 @@
 """The runtime-specific questions that the rest of Requorum asks about a host.
 
 The survey attaches the host's runtime to its facts as `HostFacts.advisor`, so the diagnosis does not need to know
-which runtimes exist. The implementations are in `requorum.hosts.launchers.runtimes`.
+which runtimes exist. The implementations are in `requorum.hosts.runtimes`.
 """
 
 from __future__ import annotations
@@ -37,7 +37,7 @@ class ProgramAdvice:
 
 
 class RuntimeAdvisor(Protocol[Facts]):
-    """The read-only half of `requorum.hosts.launchers.runtimes.base.Runtime`. Every method is a pure function of the facts."""
+    """The read-only half of `requorum.hosts.runtimes.base.Runtime`. Every method is a pure function of the facts."""
 
     name: ClassVar[str]
     """The value of the inventory's `etcd.runtime` that describes this runtime."""

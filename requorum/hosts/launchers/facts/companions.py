@@ -51,8 +51,7 @@ def _find_unit_groups(discovered: Discovered, unit: str) -> set[str]:
     for candidate in discovered.candidates:
         if unit in (candidate.name, *candidate.aliases):
             unit = candidate.name
-            text = "\n".join(discovered.files.texts.get(path, "") for path in candidate.files)
-            modes = re.findall(r"(?m)^KillMode *= *(\S*)", text)
+            modes = re.findall(r"(?m)^KillMode *= *(\S*)", discovered.text_of(candidate))
             # A supervisor stops its programs itself.
             if modes and modes[-1] in ("process", "none") and not candidate.is_shared:
                 return set()

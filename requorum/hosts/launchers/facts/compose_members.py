@@ -16,7 +16,7 @@ from requorum.common.parsing.urls import THIS_MACHINE
 from requorum.common.problems import Problem
 from requorum.etcd.config.compose.project import Created, Project, Rendered, parse_rendered
 from requorum.etcd.config.model import ConfigError, is_url
-from requorum.hosts.launchers.containers.docker import Container, is_member_command, members, signs_of
+from requorum.hosts.launchers.containers.docker import Container, is_member_command, signs_of
 from requorum.hosts.launchers.facts import container_engine
 from requorum.hosts.launchers.facts.discovery import Discovered
 from requorum.hosts.launchers.facts.discovery_errors import UnreadFileError
@@ -76,7 +76,7 @@ class _Service:
 def check_single_member(host: str, discovered: Discovered, project: Project) -> Problem | None:
     """Return the refusal if the project has another member on this host than `project.service`. Raises UnreadFileError."""
     containers = {}
-    for container in members(discovered.containers, discovered.processes.values()):
+    for container in discovered.member_containers:
         if container.project and container.project.name == project.name:
             containers[container.project.service] = container
 

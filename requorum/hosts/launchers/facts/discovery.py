@@ -11,7 +11,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
-from requorum.common.parsing.unit_state import read_file_state
+from requorum.common.parsing.unit_file import read_file_state
 from requorum.common.shell import assign, call, shell_script
 from requorum.etcd.config.compose.project import Project
 from requorum.etcd.config.docker import STORAGE_CONF
@@ -137,6 +137,8 @@ class Discovered:
     """The `member` directories in the usual places."""
     is_manifest_aside: bool = False
     """kubeadm's manifest is only where an operator has moved it, so it may be a leftover."""
+    is_reset_node: bool = False
+    """It has the directory of kubeadm's manifests, but neither etcd's certificate nor the kubelet's login."""
     is_kubeadm_node: bool = False
     """There is no static pod of etcd, but there is kubeadm's manifest directory or its certificate for etcd."""
     moved_manifests: tuple[str, ...] = ()
@@ -170,6 +172,19 @@ class Discovered:
     def is_run_by_platform(self) -> bool:
         """Whether the kubelet or OpenShift's container unit runs etcd."""
         return self.kind != "service"
+
+    @property
+    def rootless_processes(self) -> list[str]:
+        """The etcd processes that run under rootless Podman, each as a phrase."""
+        return [f"process {pid}" for pid, group in self.processes.items() if re.search(r"/user@[1-9].*libpod", group)]
+
+    @property
+    def member_containers(self) -> list[Container]:
+        return containers.members(self.containers, self.processes.values())
+
+    def text_of(self, unit: Candidate) -> str:
+        """Return the content of all of a unit's files."""
+        return "\n".join(self.files.texts.get(path, "") for path in unit.files)
 
     def runs_in(self, unit: str) -> bool:
         return any(unit in group.split("/") for group in self.processes.values())
@@ -209,6 +224,7 @@ def parse(output: str) -> Discovered:
         has_record="record" in values,
         is_manifest_aside="aside" in values,
         is_kubeadm_node="kubelet" in values,
+        is_reset_node="reset" in values,
         moved_manifests=tuple(sorted(value for key, value in lines if key == "moved")),
     )
 

@@ -24,6 +24,7 @@ discover_moved_manifests() {
     local certificate=/etc/kubernetes/pki/etcd/server.crt
     [[ -d $kubeadm_pods || -f $certificate ]] || return 0
     echo kubelet=yes
+    [[ -f $certificate || -f /etc/kubernetes/kubelet.conf ]] || echo reset=yes
     # A node without etcd's certificate or data shows no sign of having had such a manifest.
     [[ -f $certificate || -d $usual_data/member ]] || return 0
     # Other users' files are never suggested, because the kubelet would run them as root.

@@ -68,6 +68,8 @@ class DiscoveryError(Exception):
         self.problem = problem
         self.host_remedy = host_remedy or problem.remedy
         """The remedy without the options of a recovery, which `init` does not have."""
+        self.join_advice = self.host_remedy
+        """What a result advises once the host has been declared lost, so that its etcd is no longer looked for."""
         self.is_blank = is_blank
         """The host has no configured etcd, no etcd process, and no data in the usual places."""
         self.stop_command = stop_command
@@ -81,6 +83,8 @@ class DiscoveryError(Exception):
         """None if discovery has failed before it saw them."""
         self.has_no_definition = False
         """Nothing on the host defines a member any more, as after the host was retired."""
+        self.is_reset_node = False
+        """See `HostWithoutMember.is_reset_node`."""
         self.commands_advice = problem.remedy if isinstance(problem.remedy, CommandsAdvice) else None
 
     @property

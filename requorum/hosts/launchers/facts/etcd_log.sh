@@ -27,7 +27,8 @@ logged_matches() {
     if has_own_unit; then
         timeout 3 journalctl -u "$unit" -o short-iso --no-pager --all -r -n "$count" 2> /dev/null
     else
-        timed_log "$count" | tac
+        # These logs are read from their oldest line, so a failure takes the newest ones.
+        { timed_log "$count" || printf '\nthe log is cut short\n'; } | tac
     fi | select_newest "$pattern" "$frequent"
 }
 

@@ -19,7 +19,7 @@ from requorum.common.wording import command, lines
 from requorum.etcd.config import bitnami
 from requorum.etcd.config.compose.project import Project
 from requorum.etcd.config.shell import SHELLS
-from requorum.hosts.launchers.containers.docker import ENGINE, Container, is_member_command, members
+from requorum.hosts.launchers.containers.docker import ENGINE, Container, is_member_command
 from requorum.hosts.launchers.facts.discovery import MEMBER_NAME, Discovered
 from requorum.hosts.launchers.facts.offline import (
     DISTRIBUTIONS_GUIDE,
@@ -80,9 +80,7 @@ trace_statefulset_pods
 
 def likely_members(discovered: Discovered) -> list[Container]:
     """Return etcd's containers, without leftovers if there are others. A recovery stops a Compose service itself."""
-    every = members(discovered.containers, discovered.processes.values()) or list(
-        filter(_resembles_member, discovered.containers)
-    )
+    every = discovered.member_containers or list(filter(_resembles_member, discovered.containers))
     in_use = [container for container in every if container.is_in_use or container.is_member]
     return in_use or [container for container in every if container.project] or every
 
@@ -191,9 +189,7 @@ def _stateful_set(host: str, pods: Sequence[str], data_dirs: Sequence[str]) -> P
 
 def check_commands_apply(host: str, discovered: Discovered) -> Problem | None:
     """Return the refusal of start and stop commands on a host where they cannot replace what was detected."""
-    running = [
-        f"process {pid}" for pid, group in discovered.processes.items() if re.search(r"/user@[1-9].*libpod", group)
-    ]
+    running = discovered.rootless_processes
     if running or (discovered.rootless and not discovered.processes):
         return rootless(host, ", ".join((*discovered.rootless, *running)))
     if discovered.is_run_by_platform:

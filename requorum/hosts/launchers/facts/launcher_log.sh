@@ -8,12 +8,13 @@
 # This matches what the releases of etcd log when the fence makes them exit.
 exit_at_fence='member and proxy directories|/proxy(/\.touch)?: not a directory|v2 http proxy has'
 
-# Put its time before each of etcd's lines, which are JSON or text in the host's time zone.
-# A line without a time gets that of the previous line.
+# Put its time before each of etcd's lines, which are JSON, in the console format, or text in the
+# host's time zone. A line without a time gets that of the previous line.
 add_times() {
     # Requorum's scripts run with TZ set to UTC, which would hide the host's own zone.
     awk -v zone="$(env -u TZ date +%z)" '
         match($0, /"ts":"[^"]+/) {time = substr($0, RSTART + 6, RLENGTH - 6)}
+        /^20[0-9][0-9]-[0-9]+-[0-9]+T[^ \t]+\t/ {time = $1}
         /^(raft)?20[0-9][0-9][-\/][0-9]+[-\/][0-9]+ [0-9]+:/ {
             time = $1 "T" $2 zone
             sub(/^raft/, "", time)
@@ -29,9 +30,9 @@ read_own_journal() {
     [[ -z $etcd_engine && -n $etcd_path ]] || return 0
     # Only a unit tells the member's lines from those of another etcd on this host.
     [[ -n $etcd_unit || -z $etcd_neighbours ]] || return 0
-    timeout -k 1 5 journalctl -q -n "$count" --no-pager --all -o short-iso _TRANSPORT=journal \
+    timeout -k 1 5 journalctl -q -r -n "$count" --no-pager --all -o short-iso _TRANSPORT=journal \
         "SYSLOG_IDENTIFIER=${etcd_path##*/}" ${etcd_unit:+"_SYSTEMD_UNIT=$etcd_unit"} 2> /dev/null |
-        grep -a '^[0-9]'
+        grep -a '^[0-9]' | tac
 }
 
 read_launcher_files() {
@@ -44,7 +45,7 @@ read_launcher_files() {
 
 # Print the last lines from the first source that has a log: the files, the container, or the unit.
 read_launcher_log() {
-    local count=$1 lines
+    local count=$1 lines status
     lines=$(read_launcher_files "$count")
     # If the files have nothing and there is a unit, its whole journal can be read below.
     if [[ -n $lines || -z $etcd_unit ]]; then
@@ -56,8 +57,10 @@ read_launcher_log() {
     fi
     # Asking a stopped Docker would start it. Podman has no daemon.
     if [ "$etcd_engine" = podman ] || { [ -n "$etcd_engine" ] && docker_is_up; }; then
-        timeout -k 1 10 "$etcd_engine" logs --timestamps --tail "$count" "$etcd_container" 2>&1 &&
-            return
+        timeout -k 1 10 "$etcd_engine" logs --timestamps --tail "$count" "$etcd_container" 2>&1
+        status=$?
+        # After a timeout, the unit's journal would be taken for the rest of this log.
+        [[ $status != 0 && $status != 124 && $status != 137 ]] || return "$status"
     fi
     if [ -n "$etcd_unit" ]; then
         timeout -k 1 5 journalctl -u "$etcd_unit" -n "$count" --no-pager --all -o short-iso
@@ -68,4 +71,5 @@ read_launcher_log() {
 launcher_log() {
     local count=$1
     read_launcher_log "$count" | grep -avE "$exit_at_fence"
+    return $((PIPESTATUS[0] | PIPESTATUS[1]))
 }

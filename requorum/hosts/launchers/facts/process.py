@@ -14,6 +14,7 @@ from requorum.etcd.config.values import is_true, parse_flags
 from requorum.hosts.launchers.facts.runtime import FIRST_ARGUMENT, PROXIES, is_workload
 from requorum.remote.recording import filtered, omitted
 
+_TICKS_PER_SECOND = 100
 _DELETED = " (deleted)"
 _UNSEEN = " (not seen from the host)"
 
@@ -110,6 +111,10 @@ class Process:
     def force_setting(self) -> str:
         """The name of the flag or variable that forced it, if `forced` is true."""
         return f"--{FORCE_FLAG}" if self.forced_by_flag else _FORCE_VARIABLE
+
+    def age(self, uptime: float) -> float:
+        """Return for how many seconds it has been running, given the host's uptime."""
+        return uptime - self.started / _TICKS_PER_SECOND
 
     def belongs_to(self, unit: str) -> bool:
         """Return whether it runs in this systemd unit. True if its cgroup is unknown."""

@@ -62,10 +62,6 @@ _IF_REPROVISIONED = (
     "addresses. Do not start it. A recovery then lets it join."
 )
 _OR_LOST = "Or name it with `--lost` to go on without it. Any data left on its disks is then ignored and lost."
-_IF_NODE_REINSTALLED = (
-    "If this kubeadm node was reinstalled, name it with `--lost` and rerun. When the cluster is back, "
-    "delete its Node object and add it again with `kubeadm join --control-plane`."
-)
 _COMPOSE_FILES = "compose-files"
 _CREATE_CONTAINER = "docker compose up --no-start --no-recreate"
 _IF_COMPOSE = (
@@ -120,17 +116,14 @@ def interpret(host: str, discovered: Discovered, unit: str = "") -> Deployment:
     if discovered.is_run_by_platform and discovered.unit != KUBELET:
         return _usual_file(host, discovered, discovered.unit)
     readings = [reading for candidate in discovered.candidates if (reading := _read(candidate, discovered, unit))]
-    if (unit == DOCKER or (not unit and discovered.unit != KUBELET)) and (
-        compose := _compose(host, readings, discovered, unit)
-    ):
+    may_be_compose = unit == DOCKER or (not unit and discovered.unit != KUBELET)
+    if may_be_compose and (compose := _compose(host, readings, discovered, unit)):
         return compose
     if discovered.unit == KUBELET:
         if _is_pod_meant(host, readings, discovered, unit):
             return _kubeadm(host, readings, discovered)
         discovered = replace(discovered, kind="service", unit=SERVICE)
-    elif unit == KUBELET or (
-        discovered.moved_manifests and not unit and not any(_is_rival(r, discovered) for r in readings)
-    ):
+    elif unit == KUBELET or (discovered.moved_manifests and not unit and not _find_rivals(readings, discovered)):
         raise _without_manifest(host, discovered)
     chosen = _named(host, readings, unit) if unit else _choose(host, readings, discovered)
     _refuse_rootless(host, chosen, discovered, unit)
@@ -154,11 +147,9 @@ def _neighbours(readings: Sequence[_Reading], conf: EtcdConfig, *, is_named: boo
     units = []
     for reading in readings:
         other = reading.conf
-        if (
-            other
-            and other.data_dir != conf.data_dir
-            and (is_named or reading.is_proxy or _has_other_ports(other, conf))
-        ):
+        if other is None or other.data_dir == conf.data_dir:
+            continue
+        if is_named or reading.is_proxy or _has_other_ports(other, conf):
             units.append(reading.unit.name)
     return tuple(units)
 
@@ -243,7 +234,7 @@ def passes_usual_file(discovered: Discovered, named: str) -> bool:
     """Return whether etcd.service gives the variables of the usual file to a wrapper, so that they can be edited there."""
     for unit in discovered.candidates:
         if unit.name == SERVICE and named in ("", SERVICE) and env_file.PATH not in discovered.files.missing:
-            text = "\n".join(discovered.files.texts.get(path, "") for path in unit.files)
+            text = discovered.text_of(unit)
             is_loaded = re.search(rf"(?m)^EnvironmentFile *= *-?{env_file.PATH}\b", text)
             is_passed = bool(is_loaded) and not _HIDES_ENVIRONMENT.search(text)
             return (is_passed or unit.is_fenced) and is_opaque(unit, discovered)  # A fenced unit must keep its runtime.
@@ -316,21 +307,17 @@ def _refuse_rootless(host: str, chosen: _Reading | None, discovered: Discovered,
     """Raise DiscoveryError if the member runs under rootless Podman. Beside a unit in use, such an etcd is not the member."""
     if chosen and (user := _rootless_user(chosen.conf)):
         raise DiscoveryError(rootless(host, f"{chosen.unit.name} has User={user}"))
-    running = [
-        f"process {pid}" for pid, group in discovered.processes.items() if re.search(r"/user@[1-9].*libpod", group)
-    ]
+    running = discovered.rootless_processes
     if (discovered.rootless or running) and not named and not (chosen and _is_rival(chosen, discovered)):
         raise DiscoveryError(rootless(host, ", ".join((*discovered.rootless, *running))))
 
 
 def _compose(host: str, readings: Sequence[_Reading], discovered: Discovered, named: str) -> Deployment | None:
     """Return the deployment of the host's one Compose service of etcd; None if there is none, or if a unit is meant."""
-    members = [
-        member for member in containers.members(discovered.containers, discovered.processes.values()) if member.project
-    ]
+    members = [member for member in discovered.member_containers if member.project]
     members = [member for member in members if member.is_in_use] or members
     projects = {member.project for member in members if member.project}
-    rivals = [reading for reading in readings if _is_rival(reading, discovered)]
+    rivals = _find_rivals(readings, discovered)
     if len(projects) != 1:
         if projects or discovered.processes or (rivals and not named):
             return None
@@ -347,8 +334,7 @@ def _compose(host: str, readings: Sequence[_Reading], discovered: Discovered, na
         own = replace(discovered, peer_projects=(replace(project, service=service),))
         return _compose_without_container(host, own, named)
     conf = compose_settings.read_settings(host, project, members[0].created, discovered.files)
-    others = [rival.unit.name for rival in rivals if rival.conf and rival.conf.data_dir != conf.data_dir]
-    return Deployment(DOCKER, conf.source, conf, tuple(others))
+    return Deployment(DOCKER, conf.source, conf, _neighbours(rivals, conf, is_named=True))
 
 
 def _removed_member(container: containers.Container, project: Project, discovered: Discovered) -> str:
@@ -372,11 +358,8 @@ def _read_file(discovered: Discovered, path: str) -> str | None:
 
 def _compose_without_container(host: str, discovered: Discovered, named: str) -> Deployment | None:
     """Return the deployment that the host has at its peers' paths, unless that would overlook data in a volume."""
-    project = (
-        compose_settings.like_peers(discovered.peer_projects, partial(_read_file, discovered))
-        if discovered.has_docker
-        else None
-    )
+    peers = discovered.peer_projects if discovered.has_docker else ()
+    project = compose_settings.like_peers(peers, partial(_read_file, discovered))
     if project is None:
         if named:
             raise _without_unit(host, discovered)
@@ -399,12 +382,16 @@ def _is_pod_meant(host: str, readings: Sequence[_Reading], discovered: Discovere
     """
     if named:
         return named == KUBELET
-    rivals = [reading for reading in readings if _is_rival(reading, discovered)]
+    rivals = _find_rivals(readings, discovered)
     if rivals and not discovered.is_manifest_aside:
         summary = f"etcd is both a static pod ({KUBEADM.manifest}) and a unit: {'; '.join(map(str, rivals))}."
         remedy = f"Choose the one that belongs to this cluster; the pod's unit is {KUBELET}. {SET_UNIT}"
         raise DiscoveryError(Problem("unit-ambiguous", host, summary, remedy))
     return not rivals
+
+
+def _find_rivals(readings: Sequence[_Reading], discovered: Discovered) -> list[_Reading]:
+    return [reading for reading in readings if _is_rival(reading, discovered)]
 
 
 def _is_rival(reading: _Reading, discovered: Discovered) -> bool:
@@ -429,12 +416,7 @@ def _kubeadm(host: str, readings: Sequence[_Reading], discovered: Discovered) ->
             f"one host at a time. The manifest of a stopped pod is {KUBEADM.parked} or {KUBEADM.aside}."
         )
         raise DiscoveryError(Problem("config-unreadable", host, summary, remedy)) from None
-    others = [
-        reading
-        for reading in readings
-        if reading.conf and reading.conf.data_dir != conf.data_dir and _is_rival(reading, discovered)
-    ]
-    return Deployment(KUBELET, source, conf, tuple(rival.unit.name for rival in others))
+    return Deployment(KUBELET, source, conf, _neighbours(_find_rivals(readings, discovered), conf, is_named=True))
 
 
 def _read(unit: Candidate, discovered: Discovered, named: str) -> _Reading | None:
@@ -442,7 +424,7 @@ def _read(unit: Candidate, discovered: Discovered, named: str) -> _Reading | Non
     is_certain = named in (unit.name, *unit.aliases) or unit.name == SERVICE or unit.is_fenced
     if unit.type == "oneshot" and not is_certain:  # a backup or a defragmentation, which may start a temporary etcd
         return None
-    starts = re.findall(r"(?m)^ExecStart=.+", "\n".join(discovered.files.texts.get(path, "") for path in unit.files))
+    starts = re.findall(r"(?m)^ExecStart=.+", discovered.text_of(unit))
     if starts and _FLATCAR.match(starts[-1]):  # It passes variables to Docker in a loop.
         return _Reading(unit, error=NotEtcdError(f"{unit.name} uses Flatcar's wrapper.")) if is_certain else None
     try:
@@ -568,6 +550,9 @@ def _as_error(problem: Problem, *without_host: str, is_blank: bool) -> Discovery
 def _without_manifest(host: str, discovered: Discovered) -> DiscoveryError:
     """Return the error for a node of Kubernetes on which neither a unit nor a manifest runs etcd."""
     summary = f"The manifest of etcd's static pod is neither at {KUBEADM.manifest} nor at {KUBEADM.aside}."
+    is_blank = not (discovered.processes or discovered.data)
+    if is_blank and discovered.is_reset_node:
+        return _after_reset(host)
     # A unit on the node may run another application's etcd.
     in_pods = [pid for pid, group in discovered.processes.items() if "kubepods" in group]
     if in_pods:
@@ -590,9 +575,18 @@ def _without_manifest(host: str, discovered: Discovered) -> DiscoveryError:
             "If this cluster's etcd is external, list its hosts under etcd.hosts instead.\n"
             f"If a unit starts etcd here: {SET_UNIT}"
         )
-    is_blank = not (discovered.processes or discovered.data)
-    lost = f"Or rerun with `--lost {host}` to go on without it." if moved else _IF_NODE_REINSTALLED
+    lost = f"Or rerun with `--lost {host}` to go on without it."
     return _as_error(Problem("manifest-missing", host, summary, remedy), lost, is_blank=is_blank)
+
+
+def _after_reset(host: str) -> DiscoveryError:
+    """Return the error for an emptied node. Its kubelet cannot start, so a copy of a manifest would never run."""
+    summary = "The node has no etcd manifest, data or certificate, and no kubelet.conf, as after `kubeadm reset`."
+    remedy = "`kubeadm join` can add the node once the cluster works and does not list its member."
+    lost = "To remove that member, name the node with `--lost`."
+    error = _as_error(Problem("manifest-missing", host, summary, remedy), lost, is_blank=True)
+    error.is_reset_node = True
+    return error
 
 
 def _without_unit(host: str, discovered: Discovered) -> DiscoveryError:
@@ -617,6 +611,8 @@ def _without_unit(host: str, discovered: Discovered) -> DiscoveryError:
     problem = Problem("etcd-not-found", host, summary, f"{remedy}\nSomething else may start etcd here. {advice}")
     error = _as_error(problem, _OR_LOST, is_blank=not discovered.data)
     error.commands_advice = advice
+    if not (discovered.data or discovered.has_docker):
+        error.join_advice = _IF_REPROVISIONED
     return error
 
 

@@ -131,7 +131,7 @@ LOG = (
 
 @dataclass(frozen=True, slots=True)
 class RuntimeFacts:
-    """What runs etcd on a host. Only detection, the runtimes and released steps read `kind`, `profile` and `uses_image`."""
+    """What runs etcd on a host. Only detection and the runtimes read `kind` and `profile`."""
 
     kind: Kind = "service"
     unit: str = SERVICE
@@ -162,10 +162,6 @@ class RuntimeFacts:
     """The path of the fence, if it is a file in the data directory."""
     is_supervisor_up: bool = True
     """False if etcd is started through a daemon, such as Docker, and that is not running."""
-
-    @property
-    def uses_image(self) -> bool:
-        return bool(self.image) or self.kind not in ("service", "data-only")
 
     @property
     def over_fence(self) -> bool:

@@ -8,7 +8,7 @@ from dataclasses import dataclass, field, replace
 from typing import Any, cast
 
 from requorum.common.parsing.secrets import redact_arguments
-from requorum.common.parsing.unit_state import read_file_state
+from requorum.common.parsing.unit_file import read_file_state
 from requorum.common.parsing.urls import HIDDEN
 from requorum.common.shell import assign, shell_script
 from requorum.etcd.config.docker import parse_run
@@ -87,7 +87,7 @@ _RECORDED = frozenset({
     "LoadState", "ActiveState", "SubState", "UnitFileState", "MainPID", "Result", "FragmentPath", "DropInPaths", "User",
     "EnvironmentFile", "EnvironmentFiles", "BindPaths", "Runtime", "Forces", "ConfigFile", "Overrides", "Beside", "Astray",
     "OurForce", "OurFence", "Manifest", "Node", "NodeBoot", "Further", "Probing", "Image", "Container", "Profile",
-    "Fence", "Supervisor", *compose_state.KEYS,
+    "Fence", "Supervisor", "PodPath", "PodPathFile", "PodPathFlag", "PodLog", *compose_state.KEYS,
 })  # fmt: skip
 """The lines that contain only states and paths. The others contain a command line or a manifest."""
 
@@ -121,7 +121,6 @@ class Unit:
     file_state: str
     """UnitFileState."""
     main_pid: int
-    result: str
     fragment: str
     """The path of the unit file."""
     drop_ins: tuple[str, ...]
@@ -202,11 +201,16 @@ class Unit:
         return self.pod.manifest.memory_limit if self.pod else run.last("--memory") or run.last("-m")
 
     @property
+    def liveness_seconds(self) -> int:
+        """After how long a liveness probe kills an etcd that does not respond; 0 if there is none."""
+        return self.pod.manifest.liveness_seconds if self.pod else 0
+
+    @property
     def first_probe(self) -> tuple[str, int]:
         """The probe that can kill a starting etcd, and after how many seconds; 0 if there is none."""
         if self.pod and self.pod.manifest.startup_seconds:
             return "startup", self.pod.manifest.startup_seconds
-        return "liveness", self.pod.manifest.liveness_seconds if self.pod else 0
+        return "liveness", self.liveness_seconds
 
     @property
     def overriding_flags(self) -> tuple[str, ...]:
@@ -264,7 +268,6 @@ def parse(output: str, advisor_for: Callable[[RuntimeFacts], RuntimeAdvisor[Any]
             sub=values["SubState"],
             file_state=read_file_state(values),
             main_pid=int(values.get("MainPID", "0")),
-            result=values.get("Result", ""),
             fragment=values["FragmentPath"],
             drop_ins=tuple(values["DropInPaths"].split()),
             exec_start=exec_start,

@@ -6,17 +6,24 @@ Invariant: unless the operator names it, a launcher stops nothing but this membe
 from __future__ import annotations
 
 from abc import ABC, abstractmethod
+from dataclasses import dataclass
 from typing import ClassVar
 
 from requorum.etcd.config.model import EtcdConfig
-from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.launchers.facts.discovery import Discovered
 from requorum.hosts.launchers.facts.observed import Launcher
-from requorum.hosts.launchers.kinds.search import (
-    Clues,
-    Recognized,
-    Search,
-)
+from requorum.hosts.launchers.facts.runtime import RuntimeFacts
+from requorum.hosts.launchers.kinds.search import Clues, Recognized, Search
+
+
+@dataclass(frozen=True, slots=True)
+class LaunchedMember:
+    """What a launcher has to know about its member in order to restart it."""
+
+    runtime: RuntimeFacts
+    pids: tuple[int, ...]
+    working_directory: str
+    is_healthy: bool
 
 
 class LauncherKind(ABC):
@@ -61,19 +68,19 @@ class LauncherKind(ABC):
         """Return the phrase for each etcd of this kind beside `unit`, with the unit that would select it, if any."""
         return {}
 
-    def quick_stop_command(self, launcher: Launcher, facts: HostFacts) -> str:
+    def quick_stop_command(self, launcher: Launcher, container: str) -> str:
         """Return the command that stops an etcd that has no data to save."""
         return launcher.stop
 
-    def detached_start_command(self, launcher: Launcher, facts: HostFacts) -> str:
+    def detached_start_command(self, launcher: Launcher, directory: str) -> str:
         """Return the start command for an operator. etcd must outlast the terminal."""
         return launcher.start
 
-    def restart_command(self, launcher: Launcher, facts: HostFacts) -> str:
+    def restart_command(self, launcher: Launcher, member: LaunchedMember) -> str:
         """Return the command with which an operator restarts etcd. It never waits for a lost quorum."""
         # The old process needs time to release its ports.
-        waits = [f"timeout 60 tail --pid={process.pid} -f /dev/null" for process in facts.processes]
-        start = self.detached_start_command(launcher, facts)
+        waits = [f"timeout 60 tail --pid={pid} -f /dev/null" for pid in member.pids]
+        start = self.detached_start_command(launcher, member.working_directory)
         return f"{launcher.stop}; {' && '.join([*waits, start])}"
 
     def stop_and_reload_command(self, launcher: Launcher) -> str:

@@ -5,16 +5,10 @@ from __future__ import annotations
 import shlex
 from dataclasses import replace
 
-from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.launchers.facts.observation_commands import Started
 from requorum.hosts.launchers.facts.observed import START_OUTPUT, Launcher
 from requorum.hosts.launchers.kinds.base import LauncherKind
-from requorum.hosts.launchers.kinds.search import (
-    Recognized,
-    Search,
-    is_named,
-    read_definition,
-)
+from requorum.hosts.launchers.kinds.search import Recognized, Search, is_named, read_definition
 
 
 class OperatorsCommands(LauncherKind):
@@ -38,10 +32,9 @@ class OperatorsCommands(LauncherKind):
             definition = read_definition(search.discovered, (), [start])
         return [replace(Recognized.of(launcher, definition), may_hide_container=True)]
 
-    def detached_start_command(self, launcher: Launcher, facts: HostFacts) -> str:
-        directory = shlex.quote(facts.variables.get("etcd_directory", "/"))
+    def detached_start_command(self, launcher: Launcher, directory: str) -> str:
         start = shlex.quote(launcher.start)
-        return f"(cd {directory} && setsid bash -c {start} < /dev/null >> {START_OUTPUT} 2>&1 &)"
+        return f"(cd {shlex.quote(directory)} && setsid bash -c {start} < /dev/null >> {START_OUTPUT} 2>&1 &)"
 
 
 def _is_related(search: Search, choice: Recognized) -> bool:

@@ -7,13 +7,12 @@ from collections.abc import Sequence
 from dataclasses import replace
 
 from requorum.etcd.config.model import EtcdConfig
-from requorum.hosts.facts.host import HostFacts
-from requorum.hosts.launchers.containers.docker import DOCKER, Container, is_member_command, members
+from requorum.hosts.launchers.containers.docker import DOCKER, Container, is_member_command
 from requorum.hosts.launchers.facts.discovery import Discovered
 from requorum.hosts.launchers.facts.observed import Launcher
 from requorum.hosts.launchers.facts.offline import find_data_dir
 from requorum.hosts.launchers.facts.runtime import SERVICE
-from requorum.hosts.launchers.kinds.base import LauncherKind
+from requorum.hosts.launchers.kinds.base import LaunchedMember, LauncherKind
 from requorum.hosts.launchers.kinds.search import Clues, Recognized, Search
 
 
@@ -29,7 +28,7 @@ class PlainContainer(LauncherKind):
         if conf.launch and conf.launch.image:
             return {}  # The unit runs a container itself, so a container is no sign of a second etcd.
         rivals = {}
-        for container in members(discovered.containers, discovered.processes.values()):
+        for container in discovered.member_containers:
             if unit == SERVICE and not container.is_running:  # Beside the usual unit, that is most likely a leftover.
                 continue
             # With the member's data directory, it is an earlier definition of the same member.
@@ -38,13 +37,13 @@ class PlainContainer(LauncherKind):
                 rivals[f"the Docker container {container.name}"] = DOCKER
         return rivals
 
-    def quick_stop_command(self, launcher: Launcher, facts: HostFacts) -> str:
+    def quick_stop_command(self, launcher: Launcher, container: str) -> str:
         """A script often ignores SIGTERM."""
-        return f"{launcher.engine} stop -t 0 {shlex.quote(facts.unit.runtime.container)}"
+        return f"{launcher.engine} stop -t 0 {shlex.quote(container)}"
 
-    def restart_command(self, launcher: Launcher, facts: HostFacts) -> str:
+    def restart_command(self, launcher: Launcher, member: LaunchedMember) -> str:
         """Unlike a stop, this keeps a container that has --rm."""
-        return f"{launcher.engine} restart {shlex.quote(facts.unit.runtime.container)}"
+        return f"{launcher.engine} restart {shlex.quote(member.runtime.container)}"
 
     def starts_with_unit(self, launcher: Launcher) -> bool:
         return launcher.restart_policy in ("always", "unless-stopped")

@@ -5,7 +5,6 @@ from __future__ import annotations
 import re
 import shlex
 
-from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.launchers.containers.docker import Container, is_member_command
 from requorum.hosts.launchers.facts import foreign
 from requorum.hosts.launchers.facts.discovery import MEMBER_NAME, Candidate, Discovered
@@ -13,7 +12,7 @@ from requorum.hosts.launchers.facts.launcher_questions import unit_commands
 from requorum.hosts.launchers.facts.observed import Launcher
 from requorum.hosts.launchers.facts.resolve import is_opaque
 from requorum.hosts.launchers.facts.runtime import SERVICE
-from requorum.hosts.launchers.kinds.base import LauncherKind
+from requorum.hosts.launchers.kinds.base import LaunchedMember, LauncherKind
 from requorum.hosts.launchers.kinds.search import (
     NOT_A_MEMBER,
     Clues,
@@ -48,8 +47,8 @@ class OwnUnit(LauncherKind):
             return choices
         return [choice for choice in choices if is_named(discovered, choice.launcher.unit, named)]
 
-    def restart_command(self, launcher: Launcher, facts: HostFacts) -> str:
-        return facts.unit.runtime.restart_unit_command(waits=facts.api.is_healthy)
+    def restart_command(self, launcher: Launcher, member: LaunchedMember) -> str:
+        return member.runtime.restart_unit_command(waits=member.is_healthy)
 
 
 def _from_unit(discovered: Discovered, unit: Candidate) -> Recognized:

@@ -24,9 +24,9 @@ from requorum.etcd.restore import Restore
 from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.facts.marker import RESTORED_PATH, Marker
 from requorum.hosts.facts.shell import CTL
-from requorum.hosts.launchers.discovery.discover import Hints
 from requorum.hosts.procedures.backup.rules import healthy_voters
 from requorum.hosts.recovery.run import Run
+from requorum.hosts.survey.discovery.discover import Hints
 from requorum.hosts.survey.surveyor import Surveyor
 from requorum.inventory import Inventory
 from requorum.remote import Remote, RemoteError, harmless
@@ -34,8 +34,6 @@ from requorum.remote.etcd_login import EtcdLogin
 from requorum.remote.transactions import read_failure
 from requorum.run.backup.continuity import RecordedRestore, ServingCluster, check_continuity
 from requorum.run.backup.lineage import find_bumps
-
-_TICKS_PER_SECOND = 100
 
 
 def open_remotes(inventory: Inventory, cleanup: ExitStack) -> dict[str, Remote]:
@@ -110,7 +108,7 @@ def _find_earliest_start(reached: Sequence[HostFacts], cluster_id: int) -> datet
         machine = facts.machine
         is_member = facts.api.status is not None and facts.api.status.cluster_id == cluster_id
         if is_member and machine.uptime and len(facts.processes) == 1:
-            age = machine.uptime - facts.processes[0].started / _TICKS_PER_SECOND
+            age = facts.processes[0].age(machine.uptime)
             starts.append((machine.asked_at or time.time()) - age)
     return datetime.fromtimestamp(min(starts), timezone.utc) if starts else None
 

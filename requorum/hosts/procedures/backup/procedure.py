@@ -28,6 +28,7 @@ from requorum.hosts.procedures.backup import rules as backup_source
 from requorum.hosts.procedures.backup.hosts import describe_cluster, open_remotes, survey_hosts, workspace
 from requorum.hosts.procedures.backup.verification import verify_v2
 from requorum.hosts.procedures.v2.operations import back_up_v2
+from requorum.hosts.survey.checkpoint import take_hosts_checkpoint
 from requorum.inventory import Inventory
 from requorum.offline.backups import format as backup_dir
 from requorum.offline.backups.format import Backup, Manifest, SavedFile
@@ -36,9 +37,7 @@ from requorum.offline.backups.staging import Staging
 from requorum.remote import Remote, RemoteError, Result, harmless
 from requorum.remote.channel import Sink
 from requorum.remote.watch import STALL_SECONDS, watch_read
-from requorum.run.backup.continuity import (
-    ServingCluster,
-)
+from requorum.run.backup.continuity import ServingCluster
 from requorum.run.backup.lineage import find_bumps, find_predecessors
 from requorum.run.backup.procedure import NoBackupError, require_local_room
 from requorum.run.change import Change
@@ -101,6 +100,7 @@ class HostJob:
             bumps=find_bumps(restores, earlier),
             consistent_index=snapshot.consistent_index,
             member_ids=tuple(f"{member_id:x}" for member_id in sorted(snapshot.member_ids)),
+            checkpoint=take_hosts_checkpoint("backup", now, voters, self._remotes),
         )
 
     def _may_have_v2_data(self, voters: Sequence[HostFacts]) -> bool:

@@ -27,8 +27,7 @@ def healthy_voters(reached: Sequence[HostFacts]) -> list[HostFacts]:
 
 
 def is_leader(facts: HostFacts) -> bool:
-    status = facts.api.status
-    return status is not None and status.leader == status.member_id
+    return facts.api.status is not None and facts.api.status.is_leader
 
 
 def objections(inventory: Inventory, reached: Sequence[HostFacts], unreachable: Mapping[str, str]) -> list[Problem]:

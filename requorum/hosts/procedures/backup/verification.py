@@ -16,7 +16,8 @@ from pathlib import Path, PurePosixPath
 
 from requorum.audit.integrity.verify import Status
 from requorum.common import invocation
-from requorum.common.parsing.backup_names import MANIFEST, SNAPSHOT
+from requorum.common.files import sha256_of
+from requorum.common.parsing.backup_names import GITIGNORE, MANIFEST, SNAPSHOT
 from requorum.common.parsing.location import Location
 from requorum.common.problems import Problem
 from requorum.common.text import plural, size
@@ -33,7 +34,7 @@ from requorum.hosts.procedures.restore.trial import SANDBOX_EXTRA, Upload, sandb
 from requorum.hosts.procedures.v2.changes import AFTER, BACKUP, BEFORE, LIVE_COPY, UNUSABLE
 from requorum.inventory import Inventory
 from requorum.offline.backups.catalog import open_folder
-from requorum.offline.backups.format import Backup, BackupError, DamagedManifestError, SavedFile, read_backup, sha256_of
+from requorum.offline.backups.format import Backup, BackupError, DamagedManifestError, SavedFile, read_backup
 from requorum.offline.backups.plain_copy import copy_from_backup
 from requorum.offline.backups.snapshot_file import SnapshotError, damaged, read_file, read_saved_snapshot
 from requorum.offline.backups.stores.base import StoreError
@@ -244,7 +245,7 @@ def _contents(backup: Backup) -> Iterator[Row]:
         yield "note", f"The configuration of {host} was not saved in this backup."
     if manifest.v2_error:
         yield "note", f"The v2 data was not saved in this backup: {manifest.v2_error}"
-    for name in sorted(set(backup.folder.names()) - {MANIFEST, *manifest.files}):
+    for name in sorted(set(backup.folder.names()) - {GITIGNORE, MANIFEST, *manifest.files}):
         yield "note", f"{name} is not part of the backup and was not checked."
 
 

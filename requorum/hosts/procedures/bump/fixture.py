@@ -16,7 +16,7 @@ from requorum.hosts.facts.bump import aside_id, has_v2_data, revision_of
 from requorum.hosts.operations.etcd import aside_directory
 from requorum.hosts.procedures.bump import early_copy
 from requorum.hosts.procedures.bump.changes import Force, StageBump
-from requorum.hosts.procedures.bump.operations import stage, stage_database, staged_snap_dir
+from requorum.hosts.procedures.bump.operations import stage, stage_database, staged_member_dir
 from requorum.hosts.recovery.fixtures.cluster import Cluster
 from requorum.hosts.recovery.survivor_comparison import compare_with_database, forced_copy_path
 from requorum.hosts.storage.member_data import predict_keys
@@ -114,7 +114,7 @@ class BumpCheck:
         """Return the revision to which the staged database was bumped. Raises UnexpectedOutputError if it was not."""
         if not self._cluster.run.changes:
             return 0
-        snap = staged_snap_dir(self._facts, self._cluster.recovery)
+        snap = f"{staged_member_dir(self._facts, self._cluster.recovery)}/snap"
         try:
             db = read_database(self._remote, snap, read_db())
             if db.compact_revision <= max(self.record.bump, revision_of(self._facts)):

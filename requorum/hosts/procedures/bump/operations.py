@@ -5,15 +5,14 @@ from __future__ import annotations
 from requorum.etcd.bump import DatabaseBump
 from requorum.etcd.restore import Restore
 from requorum.hosts.diagnosis.preflight.capacity import database_bytes, seconds_to_load
-from requorum.hosts.diagnosis.preflight.requirements import restore_tool_version
 from requorum.hosts.facts.bump import Purpose, aside_id, bump_stage, is_swapping, staged_purpose, staging_id
 from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.facts.restore import Stage, stage_of, staging_directory
-from requorum.hosts.launchers.runtimes.registry import runtime_of
 from requorum.hosts.operations.etcd import move_member_aside
 from requorum.hosts.procedures.bump.changes import Force, StageBump
-from requorum.hosts.procedures.restore.changes import DiscardRestored, InstallRestored, RemoveStaging, StageRestore
-from requorum.hosts.procedures.restore.operations import separate_wal_dir
+from requorum.hosts.procedures.restore.changes import DiscardRestored, InstallRestored, RemoveStaging
+from requorum.hosts.procedures.restore.operations import separate_wal_dir, stage_file
+from requorum.hosts.runtimes.registry import runtime_of
 from requorum.run.change import Change
 
 _SANDBOX = "/var/lib/requorum/bump-sandbox"
@@ -25,7 +24,8 @@ def stage(
 ) -> list[Change]:
     """Put a bumped or forced copy of the stopped member's data into the staging directory. The member's data is only read."""
     if isinstance(bump, Restore):
-        return _stage_restore(facts, recovery, bump)
+        database = f"{facts.conf.snap_dir}/db"
+        return [stage_file(facts, bump, database, _staging(facts, recovery), database_bytes(facts), has_checksum=False)]
     return [stage_database(facts, recovery, bump, force, report)]
 
 
@@ -61,35 +61,9 @@ def start_on_forced(facts: HostFacts, recovery: str) -> list[Change]:
     return [*swap(facts, recovery, "force"), *start(facts)]
 
 
-def _stage_restore(facts: HostFacts, recovery: str, bump: Restore) -> list[Change]:
-    member = bump.member_on(facts.name)
-    return [
-        StageRestore(
-            facts.name,
-            snapshot=f"{facts.conf.snap_dir}/db",
-            staging=_staging(facts, recovery),
-            name=member.name,
-            peer_urls=member.peer_urls,
-            initial_cluster=bump.initial_cluster,
-            token=bump.token,
-            version=facts.machine.etcd_version,
-            user=facts.advisor.owner(facts),
-            size=database_bytes(facts),
-            bump=bump.bump,
-            skip_hash_check=True,
-            tool_version=restore_tool_version(facts),
-        )
-    ]
-
-
 def staged_member_dir(facts: HostFacts, recovery: str, purpose: Purpose = "bump") -> str:
     """Return the `member` directory of the copy that `stage` makes."""
     return f"{_staging(facts, recovery, purpose)}.{Stage.STAGED.value}/member"
-
-
-def staged_snap_dir(facts: HostFacts, recovery: str) -> str:
-    """Return the directory of the database that `stage` makes."""
-    return f"{staged_member_dir(facts, recovery)}/snap"
 
 
 def swap(facts: HostFacts, recovery: str, purpose: Purpose = "bump") -> list[Change]:

@@ -2,28 +2,25 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
 from dataclasses import replace
 from functools import partial
 
 from requorum.common.problems import Problem
-from requorum.etcd.bump import MARGIN, Bump, DatabaseBump, Reason, decide_bump
+from requorum.etcd.bump import Bump, DatabaseBump, Reason, choose_amount, decide_bump
 from requorum.etcd.restore import Restore, RestoredMember
-from requorum.hosts.diagnosis.bump import can_bump_in_database, find_absent_quorum
-from requorum.hosts.diagnosis.hazards.misplaced_data import describe_uninspected
+from requorum.hosts.diagnosis.bump import can_bump_in_database, find_absent_quorum, has_bump_flags
 from requorum.hosts.diagnosis.lineage import unfinished_join_rollback
 from requorum.hosts.diagnosis.preflight.capacity import check_room_for_bump
-from requorum.hosts.diagnosis.preflight.requirements import check_sandbox, restore_tool_version
-from requorum.hosts.diagnosis.unreachable import Survey
-from requorum.hosts.diagnosis.verdict.members import classify, classify_outage
+from requorum.hosts.diagnosis.preflight.requirements import check_etcdutl, check_sandbox
 from requorum.hosts.diagnosis.verdict.result import HostDiagnosis
 from requorum.hosts.facts.bump import bump_of, has_v2_data, includes_bump, is_bumped, recorded_bumps, revision_of
 from requorum.hosts.facts.host import HostFacts
-from requorum.hosts.procedures.bump.facts import KeySearch
 from requorum.hosts.recovery.run import Run
-from requorum.inventory import Inventory
 from requorum.run.diagnosis import BumpPlan
 from requorum.run.verdict import Verdict
+
+_ENTRIES_OF_A_START = 2
+"""Before etcd serves, it appends the new leader's empty entry, and publishes its member's attributes."""
 
 
 def add_forced_bump(run: Run) -> HostDiagnosis:
@@ -60,56 +57,67 @@ def _decide(run: Run) -> tuple[Bump | None, DatabaseBump | Restore | None]:
         return None, None
     wanted = run.inventory.etcd.bump_revision
     recorded = bump_of(survivor)
-    is_kubernetes = uses_kubernetes(run.inventory, reached) or recorded is not None
     is_new_force = is_lost and unfinished_join_rollback(reached) is None
     if recorded is not None and is_bumped(survivor):
         # Later voters may have acknowledged writes that the survivor lacks. That is a new outage, with its own bump.
         if not is_new_force or survivor.data is None or survivor.data.is_only_voter:
             return Bump(recorded.bump), recorded
         recorded = None
-    # A survivor that an earlier run has forced is bumped only before it is verified, and if a bump is recorded or set.
-    if not is_new_force and not (survivor.needs_verification and (recorded or wanted)):
-        if survivor.marker is not None and survivor.marker.lossless:
-            return decide_bump(None, is_kubernetes=is_kubernetes, tools={}, may_have_lost_writes=False), None
+    is_lossless = recorded is None and _is_lossless(run, survivor, is_new_force=is_new_force)
+    # A survivor that an earlier run has forced is bumped only before it is verified, and never during a join.
+    if not is_new_force and not (survivor.needs_verification and (recorded or wanted is not False)):
+        if is_lossless:
+            return decide_bump(None, 0, is_lossless=True), None
         explanation = "The earlier run that forced the cluster made no bump, and writes may have been lost."
-        return Bump(0, Reason.EARLIER_RUN, explanation, is_kubernetes), None
-    may_have_lost = (
-        not is_new_force
-        or recorded is not None
-        or bool(diagnosis.other_cluster or diagnosis.rejoined)
-        or may_lose_writes(run.inventory, run.survey, survivor.name)
-    )
-    if wanted is None and may_have_lost and not is_kubernetes:  # The search reads the whole database.
-        is_kubernetes = run.resource(KeySearch, KeySearch).has_kubernetes_keys(survivor)
-    decide = partial(
-        decide_bump,
-        wanted,
-        is_kubernetes=is_kubernetes,
-        may_have_lost_writes=may_have_lost,
-        behind=recorded.bump - MARGIN if recorded else _lag(survivor, reached),
-        obstacles=check_room_for_bump(survivor),
-    )
-    # The bump is written into the database if that is possible. Otherwise it takes a restore, with its own obstacles.
-    if can_bump_in_database(survivor):
-        decision = decide(tools={})
-        record = DatabaseBump(survivor.cluster_id or 0, revision_of(survivor), decision.amount)
+        return Bump(0, Reason.EARLIER_RUN, explanation), None
+    revision = revision_of(survivor)
+    amount = recorded.bump if recorded else choose_amount(revision, _highest_revision(survivor, reached), run.began_at)
+    no_room = check_room_for_bump(survivor)
+    decide = partial(decide_bump, wanted, amount, is_lossless=is_lossless, is_approved=run.is_bump_approved)
+    # With a sandbox, the cluster keeps its IDs. Otherwise the bump takes a restore, with its own obstacles.
+    if can_bump_in_database(survivor) and not _needs_new_wal(survivor, keep_tail=run.inventory.etcd.keep_tail):
+        decision = decide(obstacles=no_room)
+        record = DatabaseBump(survivor.cluster_id or 0, revision, decision.amount)
         return decision, record if decision.amount else None
     away = find_absent_quorum(run.marker.members, run.inventory.host_names, run.reached)
-    decide = partial(decide, tools={survivor.name: restore_tool_version(survivor)}, absent_quorum=away)
-    decision = decide()
+    decision = decide(absent_quorum=away, obstacles=[*check_etcdutl(survivor), *no_room])
     if decision.amount and survivor.enables_v2 and has_v2_data(run.remotes[survivor.name], survivor):
         decision = decide(loses_v2=True)
     return decision, _restore(run, survivor, decision.amount) if decision.amount else None
 
 
-def _lag(survivor: HostFacts, reached: list[HostFacts]) -> int:
-    """Return how far the survivor may be behind a revision that is known to have existed."""
-    if survivor.on_disk is None:
-        return 0
-    highest = max(facts.on_disk.revision or 0 for facts in reached if facts.on_disk)
-    # Data from before an earlier bump is behind by that bump, even if no host has the bumped data any more.
-    bumps = (record.bump for record in recorded_bumps(reached) if not includes_bump(survivor, record))
-    return max([highest - (survivor.on_disk.revision or 0), *bumps])
+def _needs_new_wal(survivor: HostFacts, *, keep_tail: bool) -> bool:
+    """Return whether the WAL has discarded entries that a bump in the database could bring back.
+
+    They stay in the file. Once a Raft snapshot covers all entries that replaced them, etcd takes the rest for valid.
+    """
+    data = survivor.data
+    if data is None or data.log is None:
+        return False
+    last_kept = data.last_keepable_index if keep_tail else data.last_committed
+    return max(data.log.last_index, data.log.last_overwritten) > last_kept + _ENTRIES_OF_A_START
+
+
+def _is_lossless(run: Run, survivor: HostFacts, *, is_new_force: bool) -> bool:
+    """Return whether the forced start keeps every revision that a client may have seen."""
+    diagnosis = run.current_diagnosis
+    if not is_new_force or diagnosis.possible_loss.is_forced_again:
+        # The forced start has removed the evidence, so the answer of the run that began it stands.
+        return survivor.marker is not None and survivor.marker.lossless
+    for name in diagnosis.other_cluster:
+        if name in run.reached and revision_of(run.reached[name]) > 1:
+            return False  # No user has written to that cluster, but Kubernetes has, and caches its revisions.
+    return diagnosis.is_lossless
+
+
+def _highest_revision(survivor: HostFacts, reached: list[HostFacts]) -> int:
+    """Return the highest revision that is known to have existed."""
+    revisions = [revision_of(facts) for facts in reached]
+    # An earlier bump counts even if no host has the bumped data any more. One by a restore has recorded only its amount.
+    for record in recorded_bumps(reached):
+        if not includes_bump(survivor, record):
+            revisions.append((record.revision or revision_of(survivor)) + record.bump)
+    return max(revisions)
 
 
 def _restore(run: Run, survivor: HostFacts, amount: int) -> Restore:
@@ -125,28 +133,6 @@ def _restore(run: Run, survivor: HostFacts, amount: int) -> Restore:
         # A recovery that meets a second outage bumps twice, and needs another token the second time.
         token=f"requorum-{run.recovery}-after-{survivor.cluster_id or 0:x}",
         bump=amount,
+        edits_database=not has_bump_flags(survivor),
         absent=tuple(name for name in run.inventory.host_names if name != survivor.name),
     )
-
-
-def may_lose_writes(inventory: Inventory, survey: Survey, survivor: str) -> bool:
-    """Return whether a client may have seen a revision that a forced start of `survivor` does not keep.
-
-    That is ruled out only if every quorum includes a voter whose WAL was read, and the survivor keeps all of those WALs.
-    """
-    hosts = classify(inventory, survey)
-    chosen = next((candidate for candidate in hosts.candidates if candidate.name == survivor), None)
-    if chosen is None:
-        return True
-    # An interrupted forced start has hidden who the voters were. Removed members may have continued on their own.
-    if chosen.half_forced or hosts.lost_survivors or hosts.removed_by:
-        return True
-    keeps_all = chosen.last_kept == chosen.last[1] and all(other.last <= chosen.last for other in hosts.candidates)
-    has_unread_data = bool(describe_uninspected(hosts.reached, hosts.emptied, inventory, chosen.revision))
-    return has_unread_data or not keeps_all or not classify_outage(hosts).has_every_commit
-
-
-def uses_kubernetes(inventory: Inventory, reached: Sequence[HostFacts]) -> bool:
-    """Return whether the inventory lists masters, kubeadm runs a member, or recent writes include Kubernetes objects."""
-    has_objects = any(f.on_disk is not None and f.on_disk.is_kubernetes for f in reached)
-    return bool(inventory.masters) or has_objects or any(f.advisor.implies_control_plane for f in reached)

@@ -28,8 +28,7 @@ from requorum.hosts.diagnosis.verdict.result import HostDiagnosis
 from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.facts.pki.kubeadm_pki import CLIENTS
 from requorum.hosts.procedures.certificates import rules
-from requorum.hosts.procedures.companions import describe_companions
-from requorum.hosts.procedures.consequences import about
+from requorum.hosts.procedures.consequences import about, describe_companions
 from requorum.hosts.procedures.repair import Repair, is_alarmed
 from requorum.hosts.procedures.restart_order import PAUSE_NOTICE, Moment, can_spare_a_member
 from requorum.hosts.recovery.roles import Role, Roles
@@ -48,7 +47,6 @@ class CertificateRepair(Repair):
     """Issues the certificates. The steps that start members, or those of a recovery, do the rest."""
 
     name = REPAIR
-    steps_file = "test_wrong_certificates.py"
     corrects = (
         "certificate-expired",
         "certificate-key-mismatch",
@@ -323,7 +321,7 @@ class CertificateRepair(Repair):
         if not expiring:
             return
         # The pending repair has turned the verdict of a healthy cluster into UNFINISHED.
-        if diagnosis.verdict is not Verdict.UNFINISHED or _changes_members(diagnosis):
+        if diagnosis.verdict is not Verdict.UNFINISHED or diagnosis.to_start or diagnosis.joiners or diagnosis.removals:
             summary = "Certificates are renewed before they expire only while every member is healthy."
             command = invocation.plain("recovery", self.run.request.decisions)
             yield Problem("renewal-unsafe", "", summary, f"Recover the cluster first:\n  {command}")
@@ -518,10 +516,6 @@ def _may_have_wrong_client_key(facts: HostFacts) -> bool:
     return not begun_kinds(facts).isdisjoint(CLIENTS)
 
 
-def _changes_members(diagnosis: HostDiagnosis) -> bool:
-    return bool(diagnosis.to_start or diagnosis.joiners or diagnosis.removals)
-
-
 def _repaired_hosts(diagnosis: HostDiagnosis) -> list[str]:
     hosts: list[str] = []
     for work in diagnosis.repairs:
@@ -534,23 +528,20 @@ def _expiring_hosts(work: RepairWork) -> tuple[str, ...]:
     return tuple(name for name in work.hosts if EXPIRING + name in dict(work.details))
 
 
-# These three are in `requorum.api`, so the names of their arguments are released.
-
-
-def expiring_members(found: HostDiagnosis) -> tuple[str, ...]:
+def expiring_members(diagnosis: HostDiagnosis) -> tuple[str, ...]:
     """Return the members whose certificates are renewed before they expire."""
-    return found.plan(Renewal).expiring
+    return diagnosis.plan(Renewal).expiring
 
 
-def hosts_with_faults(found: HostDiagnosis, reached: Mapping[str, HostFacts]) -> list[str]:
+def hosts_with_faults(diagnosis: HostDiagnosis, reached: Mapping[str, HostFacts]) -> list[str]:
     """Return the repair's hosts, without the members whose certificates work and only have to be renewed."""
-    expiring = found.plan(Renewal).expiring
+    expiring = diagnosis.plan(Renewal).expiring
     return [
-        name for name in _repaired_hosts(found) if name not in expiring or rules.find_faults(reached[name], reached)
+        name for name in _repaired_hosts(diagnosis) if name not in expiring or rules.find_faults(reached[name], reached)
     ]
 
 
-def unresponsive_members(found: HostDiagnosis, reached: Mapping[str, HostFacts]) -> list[str]:
+def unresponsive_members(diagnosis: HostDiagnosis, reached: Mapping[str, HostFacts]) -> list[str]:
     """Return the members that are running, and are expected to respond once they have their new certificates."""
-    hosts = _repaired_hosts(found)
-    return [name for name in hosts if name in found.to_start and not is_stopped(reached[name])]
+    hosts = _repaired_hosts(diagnosis)
+    return [name for name in hosts if name in diagnosis.to_start and not is_stopped(reached[name])]

@@ -77,16 +77,12 @@ def find_faults(host: HostFacts, reached: Mapping[str, HostFacts]) -> list[Fault
             continue
         if not bundle_of(host, kind):
             continue  # A repair writes no CA bundle, so a new certificate would not help.
-        fault = _find_client_fault(host, kind, reached) if kind in CLIENTS else _find_pair_fault(host, kind, reached)
+        if kind in CLIENTS and not chain_in_file(host, kind):
+            continue  # Only kubeadm nodes have these certificates, and etcd runs without them.
+        fault = _find_content_fault(host, kind, reached) if kind in CLIENTS else _find_pair_fault(host, kind, reached)
         if fault:
             faults.append(fault)
     return faults
-
-
-def _find_client_fault(host: HostFacts, kind: str, reached: Mapping[str, HostFacts]) -> Fault | None:
-    if not chain_in_file(host, kind):
-        return None  # Only kubeadm nodes have these certificates, and etcd runs without them.
-    return _find_content_fault(host, kind, reached)
 
 
 def _find_pair_fault(host: HostFacts, kind: str, reached: Mapping[str, HostFacts]) -> Fault | None:

@@ -5,10 +5,11 @@ etcd cannot be asked whether either change is needed. Both are harmless to repea
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 from requorum.etcd.api.client import EtcdClient
 from requorum.hosts.changes.maintenance import Maintenance
+from requorum.run.performance.turns import Turn, describe_turn, take_turn
 
 
 @dataclass(frozen=True)
@@ -26,8 +27,10 @@ class Compact(Maintenance):
 class Defragment(Maintenance):
     """Rewrite one member's database without its free pages. The member answers no request meanwhile."""
 
+    turn: Turn = field(repr=False)
+
     def describe(self) -> str:
-        return "etcdctl defrag"
+        return describe_turn(self.turn)
 
     def request(self, client: EtcdClient) -> None:
-        client.defragment(self.patience)
+        take_turn(self.turn, client, self.patience)

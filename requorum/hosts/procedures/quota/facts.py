@@ -7,7 +7,6 @@ import shlex
 from collections.abc import Iterable, Iterator
 from contextlib import suppress
 
-from requorum.etcd.storage.backend import read_db
 from requorum.etcd.storage.errors import DataError
 from requorum.etcd.storage.usage import Usage, estimate_usage
 from requorum.hosts.facts.host import HostFacts
@@ -18,7 +17,7 @@ from requorum.hosts.storage.member_data import fetch_database, fetched_store
 from requorum.hosts.survey.comparisons.hashes import page_bounds
 from requorum.offline.backups.database_file import inspect_database
 from requorum.remote import Remote, RemoteError, harmless, temp_directory
-from requorum.remote.probes.database import read_database
+from requorum.remote.probes.database import read_busy_database
 from requorum.remote.watch import watch_read
 
 SIZES_COMMAND = f"""#: list the size of every key
@@ -95,7 +94,6 @@ def read_compact_revision(remote: Remote, facts: HostFacts) -> int | None:
     """Return the revision of the last compaction; 0 if there was none, and None if the database cannot be read."""
     if facts.data is not None:
         return facts.data.db.compact_revision if facts.data.db else None
-    for _ in range(3):  # etcd may write to the file during a read.
-        with suppress(DataError, RemoteError):
-            return read_database(remote, facts.conf.snap_dir, read_db()).compact_revision
+    with suppress(DataError, RemoteError):
+        return read_busy_database(remote, facts.conf.snap_dir).compact_revision
     return None

@@ -5,10 +5,11 @@ from __future__ import annotations
 from requorum.hosts.changes.membership import DisarmNoSpace
 from requorum.hosts.diagnosis.preflight.capacity import QUOTA, configured_quota, has_quota_flag, seconds_to_load
 from requorum.hosts.facts.host import HostFacts
-from requorum.hosts.launchers.runtimes.registry import runtime_of
 from requorum.hosts.operations.etcd import change_settings
 from requorum.hosts.procedures.quota.changes import Compact, Defragment
+from requorum.hosts.runtimes.registry import runtime_of
 from requorum.run.change import Change
+from requorum.run.performance.turns import Turn
 
 
 def compact(facts: HostFacts) -> list[Change]:
@@ -16,9 +17,9 @@ def compact(facts: HostFacts) -> list[Change]:
     return [Compact(facts.name, _allowed_seconds(facts))]
 
 
-def defragment(facts: HostFacts) -> list[Change]:
+def defragment(facts: HostFacts, turn: Turn) -> list[Change]:
     """Shrink this member's database file to the records that it contains."""
-    return [runtime_of(facts).keep_alive_during(facts, Defragment(facts.name, _allowed_seconds(facts)))]
+    return [runtime_of(facts).keep_alive_during(facts, Defragment(facts.name, _allowed_seconds(facts), turn))]
 
 
 def disarm(facts: HostFacts) -> list[Change]:

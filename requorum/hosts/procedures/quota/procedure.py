@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import replace
 
-from requorum.common import bundle, invocation
+from requorum.common import invocation
 from requorum.common.decisions import Decisions
 from requorum.common.problems import Problem
 from requorum.common.text import size as readable
@@ -73,7 +73,6 @@ class FreeSpace(Repair):
     """Compact the history, defragment the members and disarm the NOSPACE alarm."""
 
     name, title = FREE_SPACE, "Free space"
-    steps_file = bundle.QUOTA_STEPS
     corrects = ("quota-too-small",)
 
     def find(self) -> Collection[str]:
@@ -105,7 +104,7 @@ class FreeSpace(Repair):
         """Yield the alarm, unless an interrupted run has disarmed it."""
         if not self.find():
             return
-        if self.is_leftover(self.run):
+        if self.only_disarms(self.run):
             yield Problem("alarm-nospace", "", f"{_LEFTOVER_ALARM}. etcd refuses every write until it is disarmed.")
         else:
             yield Problem(
@@ -137,17 +136,12 @@ class FreeSpace(Repair):
         return has_started_since_edit(self.run.remotes[facts.name], facts)
 
     @classmethod
-    def is_leftover(cls, roles: Roles | Run) -> bool:
-        """Return whether the alarm has outlasted its cause, such as after the quota was raised by hand."""
+    def only_disarms(cls, roles: Roles | Run) -> bool:
+        """Return whether the alarm has outlasted its cause, as after the quota was raised by hand. No history is dropped."""
         works = [work for work in roles.diagnosis.repairs if work.name == cls.name] if roles.diagnosis else []
         if not works or (_CAUSE, _LEFTOVER) not in works[0].details:
             return False
         return _have_room([facts for name, facts in roles.reached.items() if name in works[0].hosts])
-
-    @classmethod
-    def only_disarms(cls, roles: Roles | Run) -> bool:
-        """Return whether the history is kept. A site's copy of an earlier runbook always compacts it."""
-        return cls.is_leftover(roles) and bundle.has_step_function("compacting_survivor")
 
     @property
     def no_return(self) -> str:  # type: ignore[override]
@@ -178,9 +172,8 @@ class FreeSpace(Repair):
                 "A compaction will drop all old revisions. Every key keeps its current value. "
                 "The members will be defragmented one at a time, the leader last."
             )
-        cause = _LEFTOVER_ALARM if self.is_leftover(self.run) else "The database has reached its quota (NOSPACE)"
         return (
-            f"{cause}. After the backup, a compaction will drop all old revisions. "
+            "The database has reached its quota (NOSPACE). After the backup, a compaction will drop all old revisions. "
             "Every key keeps its current value. The members will be defragmented one at a time, the leader last, "
             "and the alarm will be disarmed."
         )
@@ -269,7 +262,6 @@ class RaiseQuota(Repair):
     """Give every member at least the quota that `--quota` asks for."""
 
     name, title = "quota", "Raise the quota"
-    steps_file = FreeSpace.steps_file
     no_return, no_return_steps = "editing the first quota", ("test_set_new_member_quota", "test_raise_quota")
     corrects = ("quota-too-small",)
 

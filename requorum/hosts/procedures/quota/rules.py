@@ -10,12 +10,12 @@ from requorum.common.text import size as readable
 from requorum.common.wording import lines, rerun_with
 from requorum.etcd.alarms import WARNING_SHARE, has_room, suggest_quota, warn_of_quota
 from requorum.etcd.storage.usage import Usage
+from requorum.hosts.diagnosis.advice import advise_edit
 from requorum.hosts.diagnosis.preflight.capacity import QUOTA, configured_quota, database_bytes, running_quota
 from requorum.hosts.diagnosis.preflight.space import Use, check_space
 from requorum.hosts.diagnosis.verdict.result import HostDiagnosis
 from requorum.hosts.facts.host import HostFacts
-from requorum.hosts.launchers.advice import advise_edit
-from requorum.run.performance.defragmentation import check_versions
+from requorum.run.performance.turns import check_versions
 
 
 def effective_quota(facts: HostFacts) -> int:

@@ -7,13 +7,14 @@ from __future__ import annotations
 
 import base64
 import shlex
+from contextlib import suppress
 from dataclasses import dataclass, replace
 from typing import cast
 
 from requorum.common.shell import assign, call, shell_script
 from requorum.etcd.api.responses import Api, Member, MemberList, Status
 from requorum.etcd.bump import restore_flags
-from requorum.etcd.storage.detach import keeps_old_members, plan_forgetting_members
+from requorum.etcd.storage.detach import Plan, keeps_old_members, plan_bump, plan_forgetting_members
 from requorum.etcd.storage.errors import DataError
 from requorum.etcd.versions import capabilities
 from requorum.hosts.changes.base import HAS_LABELS, ScriptChange, quote
@@ -80,6 +81,8 @@ class StageRestore(ScriptChange):
     """The file is a copy of a database, which has no checksum."""
     tool_version: str = ""
     """The version of the program that restores, if that is known to differ from `version`."""
+    edits_database: bool = False
+    """See `Restore.edits_database`."""
 
     @property
     def seconds(self) -> float:
@@ -89,13 +92,14 @@ class StageRestore(ScriptChange):
     def _options(self) -> str:
         options = ["--name", self.name, "--initial-advertise-peer-urls", ",".join(self.peer_urls)]
         options += ["--initial-cluster", self.initial_cluster, "--initial-cluster-token", self.token]
-        options += restore_flags(self.bump)
+        options += () if self.edits_database else restore_flags(self.bump)
         return shlex.join([*options, *(["--skip-hash-check"] if self.skip_hash_check else [])])
 
     def describe(self) -> str:
         program = "etcdutl" if capabilities(self.version).has_etcdutl else "etcdctl"
         restore = f"{program} snapshot restore {quote(self.snapshot)}"
-        return f"{restore} {self._options()} --data-dir {_path(self.staging, Stage.STAGED)}"
+        edit = f"; raise its compacted revision by {self.bump}" if self.edits_database else ""
+        return f"{restore} {self._options()} --data-dir {_path(self.staging, Stage.STAGED)}{edit}"
 
     def test(self) -> str:
         return f"""[ -d {_path(self.staging, Stage.INSTALLED)} ] || [ -d {_path(self.staging, Stage.STARTED)} ] ||
@@ -112,23 +116,40 @@ class StageRestore(ScriptChange):
 
     def do(self, shell: Shell) -> bool:
         has_acted = super().do(shell)
+        if self.edits_database:
+            self._bump_database(shell)
         if keeps_old_members(self.tool_version or self.version):
             self._forget_old_members(shell)
         return has_acted
 
+    def _bump_database(self, shell: Shell) -> None:
+        """Raise the revision in the staged database, exactly once. After an interruption, the data is staged again."""
+        if "pending" not in self._run(shell, "begin the bump of the staged database", "begin_staged_bump"):
+            return
+        try:
+            self._edit(shell, "raise the revision in the staged database", plan_bump(self.bump))
+        except DataError as error:
+            raise ChangeFailedError(f"The restored database cannot be bumped: {error}.") from None
+        self._run(shell, "finish the bump of the staged database", "finish_staged_bump")
+
     def _forget_old_members(self, shell: Shell) -> None:
         """Drop the old cluster's members from the staged database. etcd 3.6 would take them for current members."""
-        staged = f"{self.staging}.{Stage.STAGED.value}"
-        try:
-            edits = read_database(cast(Remote, shell), f"{staged}/member/snap", plan_forgetting_members())
-        except DataError:
-            return  # An earlier run has put the data in place. In any case, the cluster can serve with them.
+        # An earlier run may have put the data in place. In any case, the cluster can serve with them.
+        with suppress(DataError):
+            self._edit(shell, "drop the old members from the staged database", plan_forgetting_members())
+
+    def _edit(self, shell: Shell, title: str, plan: Plan) -> None:
+        """Apply a plan's edits to the staged database. Raises DataError if it cannot be read."""
+        edits = read_database(cast(Remote, shell), f"{self.staging}.{Stage.STAGED.value}/member/snap", plan)
         arguments = [word for offset, data in edits for word in (offset, base64.b64encode(data).decode())]
+        self._run(shell, title, call("edit_staged_database", *arguments))
+
+    def _run(self, shell: Shell, title: str, command: str) -> str:
         functions = define_staging(self.staging) + shell_script("hosts/procedures/restore/stage.sh")
-        script = f"#: drop the old members from the staged database\n{functions}"
-        result = shell.run(script + call("edit_staged_database", *arguments), seconds=self.seconds, change=True)
+        result = shell.run(f"#: {title}\n{functions}{command}", seconds=self.seconds, change=True)
         if result.exit != 0:
             raise ChangeFailedError(describe_failure(result))
+        return result.stdout
 
     def after(self, facts: HostFacts) -> HostFacts:
         return at_stage(facts, self.staging, Stage.STAGED)

@@ -6,6 +6,7 @@ Requorum cannot survey, lock or roll back such a host, and the operator must fir
 from __future__ import annotations
 
 import shlex
+import stat
 import tarfile
 from collections.abc import Iterable
 from pathlib import Path, PurePosixPath
@@ -23,18 +24,23 @@ from requorum.remote.manual import as_root
 
 _ASIDE = {profile.manifest: profile.aside for profile in (KUBEADM, OPENSHIFT)}
 """In the manifest directory, the manifest of a host without data would bootstrap an empty cluster."""
+_OPEN_TO_ALL = stat.S_IROTH | stat.S_IXOTH
 _UNPACK = "umask 022 && tar -C / -xpf - --backup=numbered && systemctl daemon-reload"
 
 
 def write_for_host(archive: Path, output: IO[bytes]) -> None:
     """Write a configuration archive as a tar stream to unpack in `/`. Raises TarError and OSError.
 
-    The directories that the backup itself created are left out, since their modes would replace those of /etc and /usr.
+    The directories above the other files are left out unless they were closed to other users. The backup has the
+    owner and mode of only those, and the rest would replace the owners and modes of /etc and /usr.
     """
     with tarfile.open(archive) as source, tarfile.open(fileobj=output, mode="w|", format=tarfile.GNU_FORMAT) as target:
         for entry in source:
             parts = PurePosixPath(entry.name).parts
-            if parts in ((), (SUMS,)) or (parts[0] == OTHER_FILES and entry.isdir()):
+            if parts in ((), (SUMS,), (OTHER_FILES,)):
+                continue
+            is_open = entry.mode & _OPEN_TO_ALL == _OPEN_TO_ALL
+            if parts[0] == OTHER_FILES and entry.isdir() and is_open:
                 continue
             content = source.extractfile(entry) if entry.isfile() else None
             entry.name = _original_path(entry.name)

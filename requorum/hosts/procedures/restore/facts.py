@@ -12,9 +12,11 @@ from requorum.etcd.storage.descent import Relation, relate
 from requorum.etcd.storage.errors import DataError
 from requorum.etcd.storage.keyless import Keyless, find_lacking, read_keyless
 from requorum.hosts.diagnosis.assessment.excess import stored_revision
+from requorum.hosts.diagnosis.preflight.authentication import accepts_common_name
 from requorum.hosts.diagnosis.unreachable import Survey, reached_hosts
 from requorum.hosts.facts.bump import has_v2_data
 from requorum.hosts.facts.host import HostFacts
+from requorum.hosts.survey.authentication import is_auth_enabled
 from requorum.hosts.survey.forks import readable_wal
 from requorum.hosts.survey.histories import find_keyless
 from requorum.hosts.survey.surveyor import Surveyor
@@ -53,6 +55,14 @@ def compare_hosts(surveyor: Surveyor, survey: Survey, snapshot: Snapshot) -> Sur
         return replace(facts, matches_snapshot=_is_continued_by(snapshot, remote, facts.conf.snap_dir))
 
     return {**survey, **{facts.name: facts for facts in map_concurrently(read, reached_hosts(survey))}}
+
+
+def requires_login(surveyor: Surveyor, survey: Survey) -> bool:
+    """Return whether a healthy member has authentication enabled, and takes the host's certificate as the login."""
+    for facts in reached_hosts(survey):
+        if facts.api.is_healthy and accepts_common_name(facts):
+            return is_auth_enabled(surveyor.remotes[facts.name])
+    return False
 
 
 def _read_restored(snapshot: Snapshot) -> Keyless | None:

@@ -109,22 +109,28 @@ def compare_with_snapshot(cluster: Cluster, hosts: Sequence[str]) -> Findings:
     remotes = {name: run.remotes[name] for name in hosts}
     hashing = {name for name in hosts if run.reached[name].supports_hash}
     try:
-        return compare_members(snapshot, restore.bump if restore else 0, remotes, hashing)
+        bump = restore.bump if restore else 0
+        return compare_members(snapshot, bump, remotes, hashing, is_edited=bool(restore and restore.edits_database))
     except SnapshotError as error:
         return [error.problem], []
 
 
-def compare_members(snapshot: Snapshot, bump: int, remotes: Mapping[str, Remote], hashing: set[str]) -> Findings:
+def compare_members(
+    snapshot: Snapshot, bump: int, remotes: Mapping[str, Remote], hashing: set[str], *, is_edited: bool = False
+) -> Findings:
     """Compare members that were restored with this bump. Those in `hashing` have `endpoint hashkv`.
 
     A member hashes its own records, and the same hash is computed from the file, so no value has to leave the host. That
     hash is missing in etcd 3.2, and differs after some compactions. The keys are then compared in pages.
 
-    Raises SnapshotError and RemoteError.
+    `is_edited` is `Restore.edits_database`. Raises SnapshotError and RemoteError.
     """
     # The first revision of the restored cluster. After a bump, no older one can be read.
-    revision = snapshot.last_record + bump if bump else snapshot.revision
-    hashes = {with_bump_record(snapshot.live_hash, revision)} if bump else {snapshot.records_hash, snapshot.live_hash}
+    revision = snapshot.revision + bump
+    hashes = {snapshot.records_hash, snapshot.live_hash}
+    if bump and not is_edited:
+        revision = snapshot.last_record + bump
+        hashes = {with_bump_record(snapshot.live_hash, revision)}
 
     def compare(name: str) -> Findings:
         served = hash_at(remotes[name], revision, snapshot.size) if name in hashing else None

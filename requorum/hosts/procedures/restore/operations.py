@@ -13,7 +13,6 @@ from requorum.hosts.diagnosis.preflight.capacity import LOAD_BYTES_PER_SECOND
 from requorum.hosts.diagnosis.preflight.requirements import restore_tool_version
 from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.facts.restore import has_restored_data, stage_of, staging_directory
-from requorum.hosts.launchers.runtimes.registry import runtime_of
 from requorum.hosts.operations import etcd, marker
 from requorum.hosts.procedures.restore.changes import (
     CommitRestore,
@@ -23,6 +22,7 @@ from requorum.hosts.procedures.restore.changes import (
     RemoveStaging,
     StageRestore,
 )
+from requorum.hosts.runtimes.registry import runtime_of
 from requorum.run.change import Change
 
 
@@ -30,24 +30,34 @@ def stage(
     facts: HostFacts, recovery: str, restore: Restore, snapshot: Snapshot, backups: PurePosixPath
 ) -> list[Change]:
     """Restore the host's copy of the snapshot next to its data. A missing data directory is created."""
-    member, user = restore.member_on(facts.name), facts.advisor.owner(facts)
-    create = [] if facts.machine.data_exists else [CreateDataDir(facts.name, facts.conf.data_dir, user or "root")]
-    change = StageRestore(
+    user = facts.advisor.owner(facts) or "root"
+    create = [] if facts.machine.data_exists else [CreateDataDir(facts.name, facts.conf.data_dir, user)]
+    path = str(snapshot.path_in(backups))
+    staging = staging_directory(facts, recovery)
+    return [*create, stage_file(facts, restore, path, staging, snapshot.size, has_checksum=snapshot.has_checksum)]
+
+
+def stage_file(
+    facts: HostFacts, restore: Restore, path: str, staging: str, size: int, *, has_checksum: bool
+) -> StageRestore:
+    """Return the change that restores a snapshot, or a member's database, into a staging directory."""
+    member = restore.member_on(facts.name)
+    return StageRestore(
         facts.name,
-        str(snapshot.path_in(backups)),
-        staging_directory(facts, recovery),
-        member.name,
-        member.peer_urls,
-        restore.initial_cluster,
-        restore.token,
-        facts.machine.etcd_version,
-        user,
-        snapshot.size,
-        restore.bump,
-        skip_hash_check=not snapshot.has_checksum,
+        snapshot=path,
+        staging=staging,
+        name=member.name,
+        peer_urls=member.peer_urls,
+        initial_cluster=restore.initial_cluster,
+        token=restore.token,
+        version=facts.machine.etcd_version,
+        user=facts.advisor.owner(facts),
+        size=size,
+        bump=restore.bump,
+        skip_hash_check=not has_checksum,
         tool_version=restore_tool_version(facts),
+        edits_database=bool(restore.edits_database),
     )
-    return [*create, change]
 
 
 def install(facts: HostFacts, recovery: str) -> list[Change]:

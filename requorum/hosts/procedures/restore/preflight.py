@@ -3,23 +3,23 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Sequence
-from dataclasses import replace
+from datetime import datetime
 
 from requorum.common.parsing.urls import host_of
 from requorum.common.problems import Problem
-from requorum.etcd.bump import Bump, Reason, decide_bump
+from requorum.etcd.bump import Bump, Reason, choose_amount, decide_bump
 from requorum.etcd.restore import Restore
 from requorum.etcd.snapshot import Snapshot
-from requorum.etcd.versions import capabilities, release_of
+from requorum.etcd.versions import release_of
+from requorum.hosts.diagnosis.bump import has_bump_flags
 from requorum.hosts.diagnosis.preflight.capacity import check_room_for_snapshot
 from requorum.hosts.diagnosis.preflight.hosts import check_joinable
 from requorum.hosts.diagnosis.preflight.identity import advertises_loopback, advise_own_peer_url, advise_renaming
 from requorum.hosts.diagnosis.preflight.requirements import check_etcdutl, check_user_access, restore_tool_version
 from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.facts.restore import Stage, stage_of
-from requorum.hosts.procedures.bump.rules import uses_kubernetes
 from requorum.hosts.procedures.restore.rules import describe_losses
-from requorum.inventory import Inventory
+from requorum.remote.probes.volatile import check_lasting
 
 
 def check_restorable(
@@ -48,6 +48,7 @@ def check_restorable(
         *_check_unchanged(facts),
         *check_user_access(facts, creates_wal=False),
         *check_room_for_snapshot(facts, snapshot.size, is_staged=is_staged),
+        *([] if is_staged else check_lasting(facts.name, facts.machine.provisions.volatile)),
     ]
 
 
@@ -81,35 +82,22 @@ def _check_unchanged(facts: HostFacts) -> list[Problem]:
     return [Problem("restore-member-changed", facts.name, summary, remedy)]
 
 
-def bump_for_restore(inventory: Inventory, reached: Sequence[HostFacts], restore: Restore, snapshot: Snapshot) -> Bump:
-    """Return the bump of a restore. One that has begun keeps its amount, whatever the inventory says now."""
-    is_kubernetes = snapshot.is_kubernetes or uses_kubernetes(inventory, reached)
-    decided = decide_bump(
-        inventory.etcd.bump_revision,
-        is_kubernetes=is_kubernetes,
-        tools={facts.name: restore_tool_version(facts) for facts in reached if facts.name in restore.hosts},
-        behind=max(snapshot.highest_revision, *map(_highest_revision, reached)) - snapshot.revision,
-    )
-    if not decided.amount and _keeps_every_write(reached, restore, snapshot):
-        decided = replace(decided, reason=Reason.NOTHING_LOST, explanation="No client can have seen a higher one.")
-    if not restore.token:
-        return decided
+def amount_for_restore(reached: Sequence[HostFacts], snapshot: Snapshot, now: datetime) -> int:
+    """Return how far a new restore has to raise the revision."""
+    highest = max(snapshot.highest_revision, *map(_highest_revision, reached))
+    return choose_amount(snapshot.revision, highest, now)
+
+
+def recall_bump(reached: Sequence[HostFacts], restore: Restore, snapshot: Snapshot) -> Bump:
+    """Return the bump of a restore that has begun. It keeps its amount, whatever the inventory says now."""
     if restore.bump:
-        return Bump(restore.bump, is_kubernetes=is_kubernetes)
-    if decided.amount:
-        return Bump(0, Reason.DISABLED, "The restore was begun without a bump.", is_kubernetes)
-    return replace(decided, problems=())
-
-
-def _keeps_every_write(reached: Sequence[HostFacts], restore: Restore, snapshot: Snapshot) -> bool:
-    """Return whether a replay has every acknowledged write. Once the old data is moved aside, only the markers tell."""
-    if snapshot.replayed is None or snapshot.replayed.losses:
-        return False
-    if restore.token:
-        if not all(facts.marker.lossless for facts in reached if facts.marker):
-            return False
-        reached = [facts for facts in reached if facts.cluster_id != restore.cluster_id]
-    return not any(describe_losses(facts, snapshot, is_declared_lost=False) for facts in reached)
+        return Bump(restore.bump)
+    # The old members may have accepted writes since the restore began.
+    old_members = [facts for facts in reached if facts.cluster_id != restore.cluster_id]
+    has_later_writes = any(describe_losses(facts, snapshot, is_declared_lost=False) for facts in old_members)
+    if not has_later_writes and all(facts.marker.lossless for facts in reached if facts.marker):
+        return decide_bump(None, 0, is_lossless=True)
+    return Bump(0, Reason.EARLIER_RUN, "The restore was begun without a bump.")
 
 
 def _highest_revision(facts: HostFacts) -> int:
@@ -150,7 +138,7 @@ def check_not_newer(snapshot: Snapshot, hosts: Iterable[HostFacts]) -> list[Prob
 def check_restore_tool(facts: HostFacts, *, bumps: bool) -> list[Problem]:
     """Return why the programs that were extracted from an image cannot make the restore that was planned."""
     version = restore_tool_version(facts)
-    if (problems := check_etcdutl(facts)) or not bumps or capabilities(version).bumps_revision:
+    if (problems := check_etcdutl(facts)) or not bumps or has_bump_flags(facts):
         return problems
     summary = f"The restore was planned with a revision bump, which this host's restore tool ({version}) cannot make."
     remedy = (

@@ -6,11 +6,11 @@ import os
 import time
 from collections.abc import Callable, Collection, Iterator, Mapping
 from dataclasses import replace
-from datetime import datetime, timezone
 from typing import TYPE_CHECKING, Any
 
 from requorum.audit.journal.records import SnapshotGiven
 from requorum.audit.report.terms import RECOVERY, RESTORE
+from requorum.common.no_auth import describe_accepted
 from requorum.common.parsing.backup_names import MANIFEST
 from requorum.common.parsing.location import is_url
 from requorum.common.problems import Evidence, Problem
@@ -18,17 +18,19 @@ from requorum.common.rescued import UNCERTAIN_KEYS
 from requorum.common.text import plural, size
 from requorum.common.times import age, date_and_clock, journal_time
 from requorum.common.wording import Routine, lines
-from requorum.etcd.restore import Restore
+from requorum.etcd.bump import decide_bump
+from requorum.etcd.restore import Restore, can_bump_on_restore
 from requorum.etcd.snapshot import LATEST, Replayed, Snapshot
 from requorum.hosts.diagnosis.lineage import own_id
+from requorum.hosts.diagnosis.preflight.requirements import restore_tool_version
 from requorum.hosts.diagnosis.restores import RestorePlan, without_markers
 from requorum.hosts.diagnosis.unreachable import reached_hosts
 from requorum.hosts.diagnosis.verdict.result import HostDiagnosis
 from requorum.hosts.procedures import consequences
 from requorum.hosts.procedures.base import Procedure
-from requorum.hosts.procedures.restore.facts import compare_hosts
-from requorum.hosts.procedures.restore.preflight import bump_for_restore, check_versions
-from requorum.hosts.procedures.restore.remedies import with_remedy, without_call_for_snapshot
+from requorum.hosts.procedures.restore.facts import compare_hosts, requires_login
+from requorum.hosts.procedures.restore.preflight import amount_for_restore, check_versions, recall_bump
+from requorum.hosts.procedures.restore.remedies import suggest_snapshots, with_remedy, without_call_for_snapshot
 from requorum.hosts.procedures.restore.rules import diagnose_restore
 from requorum.hosts.recovery.roles import Role
 from requorum.hosts.recovery.run import Run
@@ -145,6 +147,8 @@ class RestoreProcedure(Procedure):
 
     def _compare(self, snapshot: Snapshot) -> HostDiagnosis:
         inventory, survey = self.run.inventory, compare_hosts(self.run.surveyor, self.run.survey, snapshot)
+        if not snapshot.auth_enabled and requires_login(self.run.surveyor, survey):
+            snapshot = replace(snapshot, has_later_auth=True)
         diagnosis = diagnose_restore(inventory, survey, snapshot)
         plan = replace(diagnosis.plan(RestorePlan), snapshot=snapshot, survey=survey)
         if plan.restore is None or plan.restore.token:
@@ -152,10 +156,9 @@ class RestoreProcedure(Procedure):
         survey = without_markers(survey)
         hosts = list(reached_hosts(survey))
         diagnosis = diagnosis.with_plan(replace(plan, survey=survey)).refused(self._check_certificates_left())
-        diagnosis = diagnosis.refused(
+        return diagnosis.refused(
             check_versions(snapshot, [facts for facts in hosts if facts.name in diagnosis.members])
         )
-        return diagnosis.refused(bump_for_restore(inventory, hosts, plan.restore, snapshot).problems)
 
     def conclude(self, diagnosis: HostDiagnosis) -> HostDiagnosis:
         """Fix the token and the bump of a new restore. If a snapshot is needed and none was given, look for some."""
@@ -163,15 +166,25 @@ class RestoreProcedure(Procedure):
         if not run.request.restore and not diagnosis.rollback and restore is None:
             if not diagnosis.problems:
                 return diagnosis
-            from requorum.hosts.procedures.restore.suggestions import suggest_snapshots
-
             remotes = [run.remotes[name] for name in run.reached]
             return suggest_snapshots(diagnosis, run.inventory, remotes, run.folder.parent)
         if restore is None or diagnosis.snapshot is None:
             return self._with_alternative(diagnosis)
-        bump = bump_for_restore(run.inventory, list(run.reached.values()), restore, diagnosis.snapshot)
+        reached, snapshot = list(run.reached.values()), diagnosis.snapshot
+        if restore.token:
+            bump = recall_bump(reached, restore, snapshot)
+        else:
+            bump = decide_bump(
+                run.inventory.etcd.bump_revision,
+                amount_for_restore(reached, snapshot, run.began_at),
+                is_lossless=diagnosis.is_lossless,
+                is_approved=run.is_bump_approved,
+            )
         if not run.own_markers:
             restore = replace(restore, token=f"requorum-{run.recovery}", bump=bump.amount)
+            tools = [restore_tool_version(facts) for facts in reached if facts.name in restore.hosts]
+            if bump.amount and not can_bump_on_restore(snapshot, tools):
+                restore = replace(restore, edits_database=True)
         return diagnosis.with_plan(BumpPlan(bump)).with_plan(replace(diagnosis.plan(RestorePlan), restore=restore))
 
     def _with_alternative(self, diagnosis: HostDiagnosis) -> HostDiagnosis:
@@ -208,7 +221,7 @@ class RestoreProcedure(Procedure):
                 restore.revision,
                 True,
                 restore.bump,
-                notes=_rescue_notes(restore.replayed),
+                notes=(*_rescue_notes(restore.replayed), *self._describe_losses().values()),
                 **_replay_fields(restore.replayed),
             )
         elif snapshot is not None:
@@ -224,7 +237,7 @@ class RestoreProcedure(Procedure):
                 taken_at=_as_text(snapshot.taken_at),
                 modified_at=_as_text(snapshot.modified_at),
                 etcd_version=snapshot.etcd_version,
-                notes=(*_rescue_notes(snapshot.replayed), *snapshot.notes),
+                notes=(*_rescue_notes(snapshot.replayed), *snapshot.notes, *self._describe_losses().values()),
                 **_replay_fields(snapshot.replayed),
             )
 
@@ -254,7 +267,8 @@ class RestoreProcedure(Procedure):
         if restore and run.current_diagnosis.verdict is Verdict.RESTORE:
             yield from self._describe_origin(restore)
             yield "Data loss", run.current_diagnosis.loss
-            yield "v2 data", _v2_loss(run)
+            yield "v2 data", _v2_loss(run, "will be") or "The backup has no v2 keys."
+            yield from (("Warning", text) for text in self._describe_open_access())
             yield from _cluster_items(run, restore)
             yield from consequences.second_cluster(run)
             yield from consequences.unreachable_client_hosts(run)
@@ -285,7 +299,23 @@ class RestoreProcedure(Procedure):
     def plan_roles(self) -> Mapping[str, Collection[str]]:
         return {Role.RESTORED.value: self._restore.hosts if self._restore else ()}
 
+    def _describe_open_access(self) -> tuple[str, ...]:
+        snapshot = self.run.current_diagnosis.snapshot
+        is_enabled = snapshot.auth_enabled if snapshot else self.run.auth_enabled
+        return describe_accepted(self.run.inventory.consent, is_enabled=is_enabled)
+
+    def _describe_losses(self) -> dict[str, str]:
+        """Return what the restore loses besides v3 writes, by its label in the result."""
+        if self._restore is None:
+            return {}
+        losses = {"v2 data": _v2_loss(self.run, "are"), "warning": lines(*self._describe_open_access())}
+        return {label: text for label, text in losses.items() if text}
+
     def results(self) -> Iterator[Item]:
+        yield from self._describe_restored()
+        yield from self._describe_losses().items()
+
+    def _describe_restored(self) -> Iterator[Item]:
         if snapshot := self.run.current_diagnosis.snapshot:
             yield "snapshot", f"  {snapshot.label}\n{describe_contents(snapshot)}."
         elif restore := self._restore:
@@ -338,16 +368,17 @@ def describe_contents(snapshot: Snapshot) -> str:
     return f"Revision {snapshot.revision}, {plural(snapshot.key_count, 'key', grouped=True)}"
 
 
-def _v2_loss(run: Run) -> str:
-    """Return whether v2 data is lost. A snapshot never contains any."""
+def _v2_loss(run: Run, verb: str) -> str:
+    """Return which v2 data "will be" or "are" lost; empty if there is none. A snapshot never contains any."""
     lost = "A snapshot contains only v3 data."
     snapshot = run.current_diagnosis.snapshot
     saved = snapshot.v2_keys if snapshot else None
     if saved:
-        return f"The backup's {plural(saved, 'v2 key', grouped=True)} will NOT be restored. {lost}"
+        not_restored = "will NOT be restored" if verb == "will be" else "could NOT be restored"
+        return f"The backup's {plural(saved, 'v2 key', grouped=True)} {not_restored}. {lost}"
     if run.inventory.nodes:
-        return f"Flannel's network configuration and leases will be LOST if they are in the v2 store. {lost}"
-    return "The backup has no v2 keys." if saved == 0 else f"Any v2 keys will be lost. {lost}"
+        return f"Flannel's network configuration and leases {verb} LOST if they are in the v2 store. {lost}"
+    return "" if saved == 0 else f"Any v2 keys {verb} lost. {lost}"
 
 
 def _cluster_items(run: Run, restore: Restore) -> Iterator[tuple[str, str]]:
@@ -373,7 +404,7 @@ def _cluster_items(run: Run, restore: Restore) -> Iterator[tuple[str, str]]:
 
 
 def _as_text(moment: float | None) -> str:
-    return "" if moment is None else journal_time(datetime.fromtimestamp(moment, timezone.utc))
+    return "" if moment is None else journal_time(moment)
 
 
 def _when(snapshot: Snapshot) -> str:

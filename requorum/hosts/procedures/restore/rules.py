@@ -17,6 +17,7 @@ from pathlib import PurePosixPath
 from requorum.common import invocation
 from requorum.common.consent import LossKind, flags_for
 from requorum.common.decisions import Decisions
+from requorum.common.no_auth import check_auth_kept
 from requorum.common.problems import Evidence, Problem
 from requorum.common.rescued import AUTH_UNKNOWN
 from requorum.common.wording import RERUN, Routine, as_sentence, command, lines, rerun_with
@@ -33,7 +34,7 @@ from requorum.hosts.diagnosis.unreachable import Survey, is_declared_lost, unrea
 from requorum.hosts.diagnosis.verdict import rules
 from requorum.hosts.diagnosis.verdict.diagnose import diagnose
 from requorum.hosts.diagnosis.verdict.members import Hosts, classify, may_join
-from requorum.hosts.diagnosis.verdict.result import HostDiagnosis
+from requorum.hosts.diagnosis.verdict.result import HostDiagnosis, in_order
 from requorum.hosts.diagnosis.wording import acceptance, names_of
 from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.facts.marker import RESTORED_PATH
@@ -83,22 +84,37 @@ def _begin(hosts: Hosts, snapshot: Snapshot) -> HostDiagnosis:
     )
     # Certificates are issued after the pattern of this host's, so it should have some.
     coordinator = min(chosen, key=lambda f: bool(f.certificates.problems(f.conf, f.machine.time))).name
-    proof = (
-        *(
-            ()
-            if snapshot.replayed
-            else (Routine(f"The snapshot {snapshot.label} is at revision {snapshot.revision}."),)
-        ),
-        *(Routine(f"{name}: {_describe_host(facts)}") for name, facts in hosts.survey.items()),
-    )
+    proof = tuple(Routine(f"{name}: {_describe_host(facts)}") for name, facts in hosts.survey.items())
+    if not snapshot.replayed:
+        proof = (Routine(f"The snapshot {snapshot.label} is at revision {snapshot.revision}."), *proof)
     diagnosis = _weigh_losses(_roles(hosts, restore, names, coordinator, proof), hosts, hosts.reached, snapshot)
-    rescued = snapshot.replayed.rescued if snapshot.replayed else None
-    if rescued and rescued.auth == "unknown" and (accept := inventory.consent.ask_for([LossKind.AUTHENTICATION])):
-        remedy = f"To accept that, {rerun_with(accept)}. If you used authentication, set it up again afterwards."
-        return refusal(
-            *diagnosis.problems, Problem("rescue-auth-unknown", "", AUTH_UNKNOWN, remedy, accept), proof=proof
-        )
+    if problems := _check_authentication(hosts, snapshot):
+        return refusal(*diagnosis.problems, *problems, proof=proof)
     return diagnosis
+
+
+def _check_authentication(hosts: Hosts, snapshot: Snapshot) -> list[Problem]:
+    consent = hosts.inventory.consent
+    rescued = snapshot.replayed.rescued if snapshot.replayed else None
+    if rescued and rescued.auth == "unknown" and (accept := consent.ask_for([LossKind.AUTHENTICATION])):
+        remedy = f"To accept that, {rerun_with(accept)}. If you used authentication, set it up again afterwards."
+        return [Problem("rescue-auth-unknown", "", AUTH_UNKNOWN, remedy, accept)]
+    return check_auth_kept(
+        consent,
+        is_enabled=snapshot.auth_enabled,
+        was_enabled=snapshot.has_later_auth or any(map(_has_authentication, hosts.reached)),
+        has_credentials=hosts.inventory.etcd.auth is not None,
+    )
+
+
+def _has_authentication(facts: HostFacts) -> bool:
+    """Return whether any data that was read on a host has authentication enabled."""
+    if facts.keyless and facts.keyless.is_auth_enabled:
+        return True
+    for data in (facts.on_disk, *(copy.data for copy in facts.nearby_data)):
+        if data and data.db and (data.db.auth_enabled or data.may_switch_auth):
+            return True
+    return False
 
 
 def _resume(hosts: Hosts, cluster: RestoredCluster, snapshot: Snapshot) -> HostDiagnosis:
@@ -122,14 +138,13 @@ def _roles(
     hosts: Hosts, restore: Restore, members: Sequence[str], coordinator: str, proof: tuple[str, ...]
 ) -> HostDiagnosis:
     """Return a diagnosis in which all members start from the snapshot at once, and no host joins."""
-    names, reached = hosts.inventory.host_names, {facts.name for facts in hosts.reached}
     return HostDiagnosis(
         verdict=Verdict.RESTORE,
         proof=proof,
         survivor=coordinator,
-        members=tuple(name for name in names if name in members),
-        others=tuple(name for name in names if name in reached),
-        missing=tuple(name for name in names if name not in members),
+        members=in_order(hosts.inventory, members),
+        others=in_order(hosts.inventory, {facts.name for facts in hosts.reached}),
+        missing=tuple(name for name in hosts.inventory.host_names if name not in members),
         down=not hosts.healthy,
         plans=(RestorePlan(restore),),
     )
@@ -144,9 +159,8 @@ def _repeat(hosts: Hosts, cluster: RestoredCluster) -> HostDiagnosis:
     )
     if cluster.is_serving:
         diagnosis = diagnose(hosts.inventory, hosts.survey)
-        return replace(diagnosis, proof=(done, again, *diagnosis.proof)).with_plan(
-            RestorePlan(is_already_restored=True)
-        )
+        diagnosis = replace(diagnosis, proof=(done, again, *diagnosis.proof))
+        return diagnosis.with_plan(RestorePlan(is_already_restored=True))
     remedy = lines(
         "Recover that cluster instead, to keep what was written since:",
         command(invocation.command("recovery", restore="")),

@@ -23,6 +23,22 @@ stage_restored_data() {
     finish_staging "$user"
 }
 
+# Print "pending" if there is staged data that has not been bumped. Until `finish_staged_bump`, its
+# options then have another name, so that a resumed run does not use a half-edited database.
+begin_staged_bump() {
+    if [ ! -e "$staged/options" ] || [ -e "$staged/bumped" ]; then
+        return 0
+    fi
+    mv "$staged/options" "$staged/bumped" || return 1
+    sync "$staged" || return 1
+    echo pending
+}
+
+finish_staged_bump() {
+    cp "$staged/bumped" "$staged/options" || return 1
+    sync "$staged/options" "$staged"
+}
+
 # Overwrite parts of the staged database. The arguments are pairs of an offset and bytes in base64.
 edit_staged_database() {
     while [ $# -gt 0 ]; do

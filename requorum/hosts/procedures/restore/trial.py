@@ -25,11 +25,11 @@ from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.facts.machine import system as machine
 from requorum.hosts.facts.restore import has_restored_data
 from requorum.hosts.launchers.facts.runtime import TOOLS
-from requorum.hosts.launchers.runtimes.image_tools import RemoveTools
-from requorum.hosts.launchers.runtimes.registry import runtime_of
 from requorum.hosts.procedures.restore.preflight import check_not_newer, check_restore_tool
 from requorum.hosts.recovery.roles import Role
 from requorum.hosts.recovery.run import Run
+from requorum.hosts.runtimes.image_tools import RemoveTools
+from requorum.hosts.runtimes.registry import runtime_of
 from requorum.offline.backups.snapshot_file import SnapshotError, unreadable
 from requorum.remote import Remote, RemoteError, harmless
 from requorum.remote.probes.disk import MEASURE, Room
@@ -204,10 +204,9 @@ class _Distribution:
         if facts.name not in self.tried:
             return []
         with sandbox_programs(upload.remote, facts) as (current, adapt):
-            bump = self.run.bump
-            unfit = check_not_newer(snapshot, [current]) or check_restore_tool(
-                current, bumps=bool(bump and bump.amount)
-            )
+            restore = self.run.current_diagnosis.restore
+            needs_flags = bool(restore and restore.bump and not restore.edits_database)
+            unfit = check_not_newer(snapshot, [current]) or check_restore_tool(current, bumps=needs_flags)
             if problems := unfit or start_in_sandbox(upload, current, adapt):
                 return problems
         self.notes.append(

@@ -12,6 +12,7 @@ Any other failure, such as a lost connection, is raised as ChangeStoppedError.
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Mapping
+from dataclasses import replace
 
 from requorum.common import invocation
 from requorum.common.problems import Problem
@@ -22,6 +23,7 @@ from requorum.hosts.diagnosis.preflight.running import check_process, unknown_ca
 from requorum.hosts.diagnosis.preflight.start_failures import down_reasons
 from requorum.hosts.diagnosis.preflight.stopped import check_running, describe_failure, exit_problem, is_stopped
 from requorum.hosts.facts.host import HostFacts
+from requorum.hosts.facts.state.ending import NotStarted
 from requorum.hosts.procedures.start.operations import await_member, record_exit
 from requorum.hosts.procedures.start.trial import start_copies
 from requorum.hosts.procedures.start.watch import ENDED_AGAIN, find_ended
@@ -142,7 +144,10 @@ class Starter:
         for name, reason in exits.items():
             facts = self._cluster.member(name).read_facts("mark", "conf", "unit", "process", "api", "machine")
             executor.apply(record_exit(facts, reason))
-            hosts.append(surveyor.with_data(facts))
+            facts = surveyor.with_data(facts)
+            if isinstance(reason, NotStarted) and facts.ending and facts.ending.at < self._started_at[name]:
+                facts = replace(facts, ending=None)  # An earlier end does not explain why etcd was not started now.
+            hosts.append(facts)
         return [exit_problem(facts, exits[name]) for name, facts in start_copies(surveyor, hosts).items()]
 
     def _explain_timeout(self, executor: Executor) -> list[Problem]:

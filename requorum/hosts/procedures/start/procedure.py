@@ -23,8 +23,7 @@ from requorum.hosts.diagnosis.preflight.stopped import (
 )
 from requorum.hosts.diagnosis.verdict.result import HostDiagnosis
 from requorum.hosts.facts.host import HostFacts
-from requorum.hosts.procedures.companions import describe_companions
-from requorum.hosts.procedures.consequences import about
+from requorum.hosts.procedures.consequences import about, describe_companions
 from requorum.hosts.procedures.repair import Repair
 from requorum.hosts.procedures.start.trial import start_copies
 from requorum.hosts.procedures.start.watch import refuse_if_stopped_again, seconds_to_watch
@@ -38,9 +37,9 @@ _WITHOUT_LOGIN = (
 )
 
 
-def with_wrong_owner(found: HostDiagnosis, reached: Mapping[str, HostFacts]) -> list[str]:
+def with_wrong_owner(diagnosis: HostDiagnosis, reached: Mapping[str, HostFacts]) -> list[str]:
     """Return the hosts on which etcd is to continue with data that its user cannot open."""
-    keeping = {*found.members, *found.to_start, *found.joiners} - set(found.others)
+    keeping = {*diagnosis.members, *diagnosis.to_start, *diagnosis.joiners} - set(diagnosis.others)
     return [
         name
         for name, facts in reached.items()
@@ -53,7 +52,6 @@ class StartRepair(Repair):
 
     name = START
     title = "Start stopped members"
-    steps_file = "test_stopped_members.py"
     corrects = (PERMISSIONS,)
 
     def diagnose(self, diagnosis: HostDiagnosis) -> HostDiagnosis:

@@ -11,7 +11,7 @@ from collections.abc import Sequence
 from dataclasses import replace
 
 from requorum.common.shell import call, shell_script
-from requorum.common.threads import read_each
+from requorum.common.threads import map_concurrently
 from requorum.etcd.storage.data_dir import Trial
 from requorum.etcd.versions import release_of, shown
 from requorum.hosts.changes import sandbox
@@ -35,8 +35,7 @@ def start_copies(surveyor: Surveyor, members: Sequence[HostFacts]) -> dict[str, 
         surveyor.trials[facts.name, data.node_id] = data.trial or _try_copy(surveyor, facts)
         return replace(facts, data=surveyor.with_trial(facts.name, data))
 
-    by_name = {facts.name: facts for facts in members}
-    return read_each(by_name, lambda name: with_trial(by_name[name]))
+    return {facts.name: facts for facts in map_concurrently(with_trial, members)}
 
 
 def _try_copy(surveyor: Surveyor, facts: HostFacts) -> Trial:

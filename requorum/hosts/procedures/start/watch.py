@@ -22,7 +22,6 @@ from requorum.run.verdict import Verdict
 ENDED_AGAIN = "etcd served for a short time, and has ended again."
 _LONGEST_SECONDS = 300
 _POLL_SECONDS = 1
-_TICKS_PER_SECOND = 100
 
 
 def seconds_to_watch(facts: HostFacts, diagnosis: HostDiagnosis) -> int:
@@ -42,8 +41,6 @@ def seconds_to_watch(facts: HostFacts, diagnosis: HostDiagnosis) -> int:
 def find_ended(surveyor: Surveyor, members: Iterable[HostFacts], diagnosis: HostDiagnosis) -> list[HostFacts]:
     """Watch the members that need it, and return those whose process has ended. Raises RemoteError."""
     watched = {facts.name: facts for facts in members if seconds_to_watch(facts, diagnosis)}
-    if not watched:
-        return []
 
     def has_ended(name: str) -> bool:
         facts = surveyor.again(watched[name], "process", "machine")
@@ -88,5 +85,5 @@ def _identify_processes(facts: HostFacts) -> set[tuple[int, int]]:
 
 def _age_of(facts: HostFacts) -> float:
     """Return for how many seconds etcd has been running; 0 if that is unknown."""
-    ages = [facts.machine.uptime - process.started / _TICKS_PER_SECOND for process in facts.processes]
+    ages = [process.age(facts.machine.uptime) for process in facts.processes]
     return max([0.0, *ages])

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from dataclasses import dataclass
 from pathlib import PurePosixPath
-from typing import TYPE_CHECKING
 
 from requorum.common import invocation
 from requorum.common.decisions import Decisions
@@ -26,7 +26,7 @@ from requorum.hosts.diagnosis.verdict.result import HostDiagnosis
 from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.procedures.base import Procedure
 from requorum.hosts.procedures.quota import rules as space
-from requorum.hosts.procedures.undelete.changes import NeedlessWrite
+from requorum.hosts.procedures.undelete.host_keys import HostKeys
 from requorum.hosts.recovery.backups.fetch import check_fetch_space
 from requorum.hosts.recovery.run import Run
 from requorum.run.change import Change
@@ -35,17 +35,18 @@ from requorum.run.undelete.base import DATA_IN_DOUBT, NO_QUORUM, REFUSES_WRITES,
 from requorum.run.undelete.pause import Pause
 from requorum.run.verdict import Verdict
 
-if TYPE_CHECKING:
-    from requorum.hosts.procedures.undelete.host_keys import HostKeys
+
+@dataclass(frozen=True)
+class NeedlessWrite(WriteFile):
+    """A write that an approved plan lists, but that a compaction has since made wrong. It leaves the file as it is."""
+
+    def test(self) -> str:
+        return "true"
 
 
 class Undelete(BaseUndelete[Run], Procedure):
     @property
     def _old_keys(self) -> HostKeys:
-        from requorum.hosts.procedures.undelete.host_keys import (
-            HostKeys,  # an ordinary run must not pay for this import
-        )
-
         return self.run.resource(HostKeys, lambda run: HostKeys(run, self._request))
 
     def applies(self) -> bool:

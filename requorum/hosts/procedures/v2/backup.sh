@@ -46,8 +46,9 @@ collect_v2_lists() {
         try_listing_v2_member "$v2_before_list"
     fi
     if [[ -n $serves_v2 && -n $has_quorum ]]; then
-        # A commit index reaches the disk with the next entry. A quorum read is such an entry.
-        ctl2 ls --quorum / > /dev/null || return 1
+        # A commit index reaches the disk with the next entry. Both of these reads are such entries.
+        # That of v3 comes first, because etcd 3.6 panics on a v2 request in the WAL.
+        ctl alarm list > /dev/null 2>&1 || ctl2 ls --quorum / > /dev/null || return 1
     fi
     optional "$v2_unread" "the v2 keys of the copy could not be listed" list_copy
     # The forced start would crash in the same way, after the point of no return.

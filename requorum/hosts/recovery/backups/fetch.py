@@ -21,8 +21,9 @@ from shlex import quote
 from typing import cast
 
 from requorum.audit.journal.file import Journal, JournalError, Tail
-from requorum.audit.journal.records import BackupVerified, CommandRan, FetchPending, Noted, StepEnded
-from requorum.common.parsing.backup_names import SUMS
+from requorum.audit.journal.records import BackupVerified, FetchPending, Noted, StepEnded
+from requorum.common.fetched import find_directories, locate
+from requorum.common.parsing.backup_names import ENCRYPTED, SUMS
 from requorum.common.problems import Problem
 from requorum.common.wording import lines
 from requorum.hosts.changes.archive import find_fault
@@ -38,6 +39,7 @@ from requorum.offline.local_disk import measure_locally
 from requorum.remote import CommandEnded, Remote, RemoteError, harmless
 from requorum.remote.probes.space import Place, check_room
 from requorum.run.change import ChangeFailedError, Shell
+from requorum.run.copies import OTHER_DIRECTORY, find_existing
 from requorum.run.executor import Executor
 from requorum.run.verdict import Verdict
 
@@ -45,7 +47,7 @@ POLL_SECONDS = 0.1
 CANCEL_SECONDS = 2.0
 """How long a cancelled transfer may take to end."""
 RESERVE = 16 << 20
-"""The bytes allowed on the control node for the configuration archives, the journal and the reports."""
+"""The bytes allowed on the control node for the configuration archives."""
 
 _CONTENTS = "files that match the host's checksums"
 
@@ -96,13 +98,14 @@ def _locked(archive: Path) -> Iterator[None]:
 
 
 def _earlier_archives(run: Run) -> dict[tuple[str, str], Path]:
-    """Return the archives that earlier runs of this recovery have fetched to this control node, by host and place."""
+    """Return the unencrypted archives that earlier runs of this recovery have left here, by host and place."""
     archives: dict[tuple[str, str], Path] = {}
     for journal in sorted(run.folder.parent.glob("*/journal.jsonl")) if run.recovery != run.name else ():
-        if run.recovery <= journal.parent.name != run.name and (journal.parent / "backup").is_dir():
+        if run.recovery <= journal.parent.name != run.name and find_directories(journal.parent):
             with suppress(JournalError, OSError):
                 for record in _Ledger(journal).refresh().fetched.values():
-                    if (archive := journal.parent / record.copy).is_file():
+                    archive = locate(journal.parent / record.copy)
+                    if archive.is_file() and not archive.name.endswith(ENCRYPTED):
                         archives[record.host, record.place] = archive
     return archives
 
@@ -130,7 +133,7 @@ class _Fetcher:
         return _Fetch(
             pending.host,
             pending.place,
-            str(self._run.folder / pending.copy),
+            str(self._run.copies.path_of(pending.copy)),
             size=pending.size,
             is_far=self._run.remotes[pending.host].is_far,
             complete=lambda shell: self.complete(pending, shell),
@@ -166,10 +169,10 @@ class _Fetcher:
         return ""
 
 
-def _request(run: Run, step: str, host: str, copy: Copy) -> FetchPending:
+def _request(run: Run, step: str, host: str, copy: Copy, *, stays_on_host: bool) -> FetchPending:
     archive = BackupPaths(copy.place.parent, run.recovery, run.backup_folder).fetched_copy(host, copy.label)
-    name = os.path.relpath(str(archive), run.folder)
-    pending = FetchPending(step, host, str(copy.place), name, copy.size, is_redundant(run, host, copy.label))
+    name = run.copies.name_of(Path(str(archive)))
+    pending = FetchPending(step, host, str(copy.place), name, copy.size, stays_on_host)
     run.journal.add(pending)
     return pending
 
@@ -180,7 +183,7 @@ def fetch_later(executor: Executor, run: Run, host: str, copies: list[Copy]) -> 
     Raises as `Executor.apply` does.
     """
     for copy in copies if run.inventory.backup.fetch else ():
-        pending = _request(run, run.step, host, copy)
+        pending = _request(run, run.step, host, copy, stays_on_host=is_redundant(run, host, copy.label))
         if run.inventory.backup.fetch == "before":
             executor.apply([_Fetcher(run, run.journal).change(pending)])
 
@@ -198,7 +201,9 @@ def finish_fetches(executor: Executor, run: Run) -> None:
             own = [fetch for fetch in fetcher.ledger.refresh().pending.values() if fetch.host == host]
             if all(fetch.place != str(copy.place) for fetch in own):
                 is_taken = any(fetch.copy.endswith(f"/{host}-{copy.label}.tar.gz") for fetch in own)
-                _request(run, run.step, host, copy._replace(label=position * is_taken + copy.label))
+                renamed = copy._replace(label=position * is_taken + copy.label)
+                # The host may have other data by now, so this run's survey says nothing about the copy.
+                _request(run, run.step, host, renamed, stays_on_host=False)
     is_done = run.inventory.backup.fetch == "before"
     ledger = fetcher.ledger.refresh()
     executor.apply([fetcher.change(fetch) for fetch in ledger.wanted if not is_done or fetch.step == run.step])
@@ -229,50 +234,50 @@ for copy in etcd-*-{quote(run.recovery)}; do [ ! -f "$copy"/{SUMS} ] || du -s -B
 
 
 def check_fetched(run: Run) -> list[Problem]:
-    """Return a problem for each requested archive that is not verified, or is no longer in the run's directory."""
+    """Return a problem for each requested archive that is not verified, or is no longer on the control node."""
     ledger = _Ledger(run.journal.path).refresh()
     return [
         Problem(
             "backup-not-fetched",
             fetch.host,
-            f"{fetch.place} is not in {run.folder / fetch.copy}.",
+            f"{fetch.place} is not in {run.copies.path_of(fetch.copy)}.",
             "Rerun to fetch it.",
         )
         for fetch in ledger.wanted
-        if fetch.copy not in ledger.fetched or not (run.folder / fetch.copy).is_file()
+        if fetch.copy not in ledger.fetched or not run.copies.path_of(fetch.copy).is_file()
     ]
 
 
 def check_reports_location(facts: HostFacts, folder: Path) -> list[Problem]:
-    """Return a problem if a run on this very host keeps its journal and fetched backups among etcd's data."""
+    """Return a problem if a run on this very host keeps its journal or its fetched copies among etcd's data."""
     for parent in filter(None, (facts.conf.data_dir, facts.conf.wal_dir)):
         if folder.resolve().is_relative_to(os.path.realpath(parent)):
             summary = f"The run's directory {folder} is inside {parent}, which a recovery copies and moves aside."
             remedy = (
-                f"Move the reports out of {parent}. Then run Requorum in another directory, or use `--reports DIR`."
+                f"Move it out of {parent}. Then run Requorum in another directory, "
+                "with `--reports` and `backup.to` outside of etcd's data."
             )
             return [Problem("backup-inside-data", facts.name, summary, remedy)]
     return []
 
 
 def _local_backup_bytes(run: Run) -> int:
-    """Return the room that a local host's own backup needs on the file system of the run's directory."""
+    """Return the room that a local host's own backup needs on the file system of the fetched copies."""
     local = [host.name for host in run.inventory.etcd.hosts if host.is_local and host.name in run.reached]
     if not local:
         return 0
-    directory = run.inventory.backup.directory
-    existing = next(filter(os.path.exists, (directory, *directory.parents)))
-    if os.stat(existing).st_dev != run.folder.stat().st_dev:
+    existing = find_existing(Path(run.inventory.backup.directory))
+    if existing.stat().st_dev != find_existing(run.backup_folder).stat().st_dev:
         return 0
     return sum(2 * run.reached[name].machine.data_used for name in local)
 
 
-def check_fetch_space(run: Run) -> list[Problem]:
-    """Return a problem if the control node has no room for the backups that this run will fetch."""
+def count_fetched_bytes(run: Run) -> int:
+    """Return the room that the backups which this run will fetch need on the control node; 0 if it fetches none."""
     diagnosis = run.current_diagnosis
     reached = run.reached
     if not run.inventory.backup.fetch or diagnosis.verdict is Verdict.RESTORE or diagnosis.survivor not in reached:
-        return []
+        return 0
     is_lost = diagnosis.verdict is Verdict.LOST
     earlier = _earlier_archives(run)
     paths = BackupPaths(run.inventory.backup.directory, run.recovery, None)
@@ -284,13 +289,20 @@ def check_fetch_space(run: Run) -> list[Problem]:
         data = reached[host].data
         newest_segment = data.log.end.offset if copies and data and data.log else 0  # a copy's size leaves it out
         needed += sum(copy.size for copy in copies) + newest_segment
+    return needed
+
+
+def check_fetch_space(run: Run) -> list[Problem]:
+    """Return a problem if the control node has no room for the backups that this run will fetch."""
+    needed = count_fetched_bytes(run)
+    if not needed:
+        return []
+    run.place_copies(needed)
     own = _local_backup_bytes(run)
     purpose = "the fetched backups and this host's own backup" if own else "the fetched backups"
-    advice = (
-        "You can instead choose another directory with `--reports DIR`.\n"
-        "To keep the backups only on the hosts, set `backup.fetch: false`."
-    )
-    place = Place("", f"{run.folder.parent} on the control node", measure_locally(run.folder), advice)
+    advice = lines(OTHER_DIRECTORY, "To keep the backups only on the hosts, set `backup.fetch: false`.")
+    room = measure_locally(find_existing(run.backup_folder))
+    place = Place("", f"{run.backup_folder.parent} on the control node", room, advice)
     return check_room("backup-no-space", place, needed + own, purpose)
 
 
@@ -372,8 +384,7 @@ class BackgroundFetch:
     def _fetch(self, pending: FetchPending) -> None:
         def record(ended: CommandEnded) -> None:
             if not self._fetcher.cancelled.is_set():  # the journal may already have its last record
-                result = (ended.exit, ended.milliseconds, ended.stdout, ended.stderr)
-                self._journal.add(CommandRan(pending.step, ended.host, ended.command, *result))
+                self._journal.add(ended.as_record(pending.step))
 
         self._tried.add(pending.copy)
         remote = Remote(self._run.remotes[pending.host].host, on_command=record)

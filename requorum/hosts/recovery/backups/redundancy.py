@@ -1,7 +1,11 @@
-"""Decide which of a recovery's large backups need not be fetched, because its final snapshot has the same history."""
+"""Decide which of a recovery's large backups need not be fetched, because its final snapshot has the same history.
+
+Invariant: a copy is redundant only if this run has read the data in it, and has found that to be part of the kept history.
+"""
 
 from __future__ import annotations
 
+from requorum.hosts.diagnosis.assessment.hosts import DataStatus
 from requorum.hosts.recovery.discarded.rules import find_discarding_hosts
 from requorum.hosts.recovery.roles import Role
 from requorum.hosts.recovery.run import Run
@@ -26,4 +30,18 @@ def is_redundant(run: Run, host: str, label: str) -> bool:
         return False
     if not run.inventory.etcd.keep_tail:
         return False
-    return host not in (*diagnosis.other_cluster, *diagnosis.stale_members)
+    return _has_known_data(run, host)
+
+
+def _has_known_data(run: Run, host: str) -> bool:
+    """Return whether the survey has shown all of a host's data to be that of its member of the kept cluster."""
+    diagnosis = run.current_diagnosis
+    if host in diagnosis.stale_members:
+        return False
+    # Even a host that had no data can have bootstrapped a cluster, and taken writes, before it was fenced.
+    if host not in (assessment.host for assessment in diagnosis.having(DataStatus.OWN)):
+        return False
+    facts = run.reached[host]
+    if facts.api.is_healthy:
+        return True
+    return facts.data is not None and facts.data.has_wal and not facts.data.is_damaged

@@ -58,7 +58,7 @@ class HostData:
         for entry in run.journal.entries():
             record = entry.record
             if isinstance(record, BackupVerified) and record.host == member and record.copy.endswith(_DATA):
-                archives.add(run.folder / record.copy)
+                archives.add(run.copies.path_of(record.copy))
         return [self._with_wal(archive) for archive in sorted(archives)]
 
     def _with_wal(self, archive: Path) -> Path:
@@ -95,12 +95,11 @@ for part in 1/member/snap {shlex.quote(wal)}; do [ ! -d "$part" ] || du -sL -B1 
             return []
 
         total = sum(sizes.values())
-        require_room(run.folder, total)
-        run.backup_folder.mkdir(mode=0o700, exist_ok=True)
+        require_room(run.backup_folder, total)
         # Under the name of a data backup, a later search for snapshots would recommend it.
         archive = run.backup_folder / f"{host}-discarded.tar.gz"
         send = f"set -o pipefail\nnice tar -C {shlex.quote(aside)} -hS -cf - {shlex.join(sizes)} | nice gzip -1"
         digest = remote.fetch(watch_read("Fetch the old data", total, send), archive, seconds=STALL_SECONDS, size=total)
-        name = str(archive.relative_to(run.folder))
+        name = run.copies.name_of(archive)
         run.journal.add(BackupVerified(run.step, host, aside, name, digest, "the files that were moved aside"))
         return [archive]

@@ -6,7 +6,6 @@ unless the journal shows that the host's settings were learned. Every process of
 
 from __future__ import annotations
 
-import math
 from dataclasses import replace
 
 from requorum.audit.journal.records import StepEnded
@@ -15,9 +14,11 @@ from requorum.hosts.diagnosis.verdict.result import in_order
 from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.recovery.roles import Role
 from requorum.hosts.recovery.run import Run
+from requorum.plugin.scheduling.ordering import is_after
+from requorum.plugin.steps.definition import Step
 
-LEARNING_STEP = 49.5
-_LEARNING_FUNCTION = "test_learn_settings"
+LEARNING_STEP = "test_learn_settings"
+"""It is the last step before the joins."""
 _ROLES = (Role.REACHED, Role.AFFECTED, Role.OTHERS, Role.JOINERS, Role.NEW_MEMBERS, Role.INCOMING, Role.FINAL_MEMBERS)
 
 
@@ -29,10 +30,10 @@ def find_hosts_to_learn(run: Run) -> list[str]:
     return hosts
 
 
-def find_late_hosts(run: Run, number: float, role: str) -> list[str]:
-    """Return the emptied hosts that may have gained a role by the time of the step with this number."""
-    is_late = run.mode == "recovery" and number > LEARNING_STEP and role in _ROLES
-    return find_hosts_to_learn(run) if is_late else []
+def find_late_hosts(run: Run, step: Step) -> list[str]:
+    """Return the emptied hosts that may have gained a step's role by the time that it runs."""
+    hosts = find_hosts_to_learn(run) if run.mode == "recovery" and step.on in _ROLES else []
+    return hosts if hosts and is_after(step, LEARNING_STEP) else []
 
 
 def read_learned(run: Run, name: str) -> HostFacts:
@@ -53,10 +54,10 @@ def add_joiner(run: Run, facts: HostFacts) -> None:
     )
 
 
-def add_learned_joiners(run: Run, number: float = math.inf) -> None:
-    """Before the step with this number, add the hosts that another worker has learned. Raises RemoteError."""
-    steps = {f"{_LEARNING_FUNCTION}[{name}]" for name in find_late_hosts(run, number, Role.JOINERS)}
-    if not steps:
+def add_learned_joiners(run: Run, step: Step | None = None) -> None:
+    """Before a step, add the hosts that another worker has learned. Raises RemoteError."""
+    steps = {f"{LEARNING_STEP}[{name}]" for name in find_hosts_to_learn(run)} if run.mode == "recovery" else set()
+    if not steps or (step and not is_after(step, LEARNING_STEP)):
         return
     for record in [entry.record for entry in run.journal.entries()]:
         if isinstance(record, StepEnded) and record.step in steps and record.outcome == "passed":

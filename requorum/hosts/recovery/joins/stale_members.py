@@ -94,7 +94,8 @@ class _LongProbes(dict[float, Future[list[str]]]):
 def begin_probe(cluster: Cluster) -> None:
     """Begin a long probe for `check_none_returned` now, if an earlier run has shortened the wait.
 
-    That check uses the oldest probe that is still running, or begins its own. So call this before each slow piece of work.
+    That probe must end just before the forced start, and should not prolong the outage. The check uses the oldest one
+    that is still running, or begins its own. So call this before each slow piece of work.
     """
     run = cluster.run
     if not run.changes:
@@ -202,6 +203,8 @@ def check_no_data_returned(cluster: Cluster) -> list[Problem]:
     cluster.run.defer_if_assumed()
     emptied = [facts for facts in cluster.reached if facts.name in cluster.diagnosis.others and not facts.has_data]
     lines = [f"{facts.name} has data again." for facts in compress(emptied, map_concurrently(has_wal, emptied))]
+    if len(cluster.diagnosis.rejoined) > 1:
+        lines.append("The rejoined hosts could commit writes without the survivor until they were stopped.")
     diagnosis = cluster.diagnose_again() if lines else cluster.diagnosis
     if (diagnosis.verdict, diagnosis.survivor) == (Verdict.LOST, cluster.diagnosis.survivor):
         return []

@@ -58,7 +58,7 @@ def page_bounds(remote: Remote, facts: HostFacts) -> list[bytes]:
         return []
     script = watch_read("Sample the keys", size, key_pages.sample_command(f"{facts.conf.snap_dir}/db"))
     result = remote.run(script, seconds=60)  # not recorded: the output consists of keys
-    advice = "Check that the database can be read (dmesg), and that grep supports -P. Then rerun."
+    advice = "Check that grep supports -P. Then rerun."
     return parse_answer(facts.name, result, key_pages.parse_bounds, "a sample of keys", advice)
 
 

@@ -15,7 +15,7 @@ from requorum.etcd.storage.errors import ConcurrentWriteError, DataError
 from requorum.etcd.storage.key_digests import KeyDigests, digest
 from requorum.etcd.storage.key_loss import KeyLoss
 from requorum.etcd.storage.keyless import find_lacking
-from requorum.hosts.diagnosis.assessment.capabilities import Shortfall
+from requorum.etcd.survival.comparison import Shortfall
 from requorum.hosts.facts.bump import has_v2_data
 from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.storage.member_data import stored_digests

@@ -26,6 +26,7 @@ from requorum.remote import Remote, UnexpectedOutputError
 
 KEYS_SHOWN = 10
 FUTURE = "future revision"
+_EXPECTED = "the member's keys"
 _KEY_OVERHEAD = 100
 _PAGES_PER_COMMAND = 32
 
@@ -133,7 +134,7 @@ class KeyComparison:
                 bounds = [(page.start, page.end, page.length) for page in batch]
                 digests = _run(self.remote, script, bounds, self.saved.page_bytes).split()
                 if len(digests) != len(batch):
-                    raise _unexpected(self.remote, f"{len(digests)} hashes for {len(batch)} pages")
+                    raise unexpected_answer(self.remote, _EXPECTED, f"{len(digests)} hashes for {len(batch)} pages")
                 for page, digest in zip(batch, digests, strict=True):
                     if digest != page.digest:
                         yield from self._differences_in(page, revision)
@@ -198,7 +199,9 @@ def _list_keys(
             for record in json.loads(output).get("kvs", ())
         ]
     except (ValueError, KeyError, TypeError, AttributeError) as error:
-        raise _unexpected(remote, f"{len(output)} characters of other output ({type(error).__name__})") from None
+        raise unexpected_answer(
+            remote, _EXPECTED, f"{len(output)} characters of other output ({type(error).__name__})"
+        ) from None
 
 
 def _run(remote: Remote, script: str, pages: list[tuple[bytes, bytes, int]], page_bytes: int) -> str:
@@ -206,12 +209,8 @@ def _run(remote: Remote, script: str, pages: list[tuple[bytes, bytes, int]], pag
     seconds = progress.seconds_for(5 * len(pages) * page_bytes, base=330)
     result = remote.run(_GET + script, stdin=stdin, seconds=seconds)
     if result.exit != 0:
-        raise _unexpected(remote, result.stderr.strip() or f"exit code {result.exit}")
+        raise unexpected_answer(remote, _EXPECTED, result.stderr.strip() or f"exit code {result.exit}")
     return result.stdout
-
-
-def _unexpected(remote: Remote, error: str) -> UnexpectedOutputError:
-    return unexpected_answer(remote, "the member's keys", error)
 
 
 def _as_etcdctl_prints(keys: Iterable[KeyValue]) -> bytes:

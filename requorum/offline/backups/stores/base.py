@@ -6,7 +6,6 @@ Every method raises OSError if the store fails.
 
 from __future__ import annotations
 
-import hashlib
 import time
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterator
@@ -14,6 +13,7 @@ from contextlib import AbstractContextManager, contextmanager
 from datetime import datetime, timezone
 from pathlib import Path
 
+from requorum.common.files import Digest
 from requorum.common.parsing.location import Location
 from requorum.offline.backups.format import Backup, Manifest, SavedFile, directory_name
 
@@ -31,23 +31,6 @@ class StoreError(OSError):
         return f"{self.filename}: {self.strerror}"
 
 
-class Writer:
-    """The stream into one file of a new backup. It measures what passes."""
-
-    def __init__(self, write: Write) -> None:
-        self._write, self._size, self._digest = write, 0, hashlib.sha256()
-
-    def write(self, data: bytes) -> int:
-        self._write(data)
-        self._digest.update(data)
-        self._size += len(data)
-        return len(data)
-
-    @property
-    def written(self) -> SavedFile:
-        return SavedFile(self._size, self._digest.hexdigest())
-
-
 class NewBackup(ABC):
     """A backup that is being written. Several threads may each write a file."""
 
@@ -60,12 +43,12 @@ class NewBackup(ABC):
         """The files that `create` has completed."""
 
     @contextmanager
-    def create(self, name: str) -> Iterator[Writer]:
+    def create(self, name: str) -> Iterator[Digest]:
         """Yield the stream into a file. If the block raises, the file is not stored and may be created again."""
         with self._open(name) as write:
-            writer = Writer(write)
+            writer = Digest(write)
             yield writer
-        self.files[name] = writer.written
+        self.files[name] = SavedFile(writer.size, writer.sha256)
 
     @abstractmethod
     def _open(self, name: str) -> AbstractContextManager[Write]: ...

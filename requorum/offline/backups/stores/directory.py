@@ -10,6 +10,8 @@ from dataclasses import dataclass
 from datetime import datetime
 from pathlib import Path
 
+from requorum.common.fetched import hide_from_git
+from requorum.common.files import atomic_file, sync_directory
 from requorum.common.parsing.backup_names import MANIFEST
 from requorum.offline.backups.format import (
     PARTIAL,
@@ -21,7 +23,6 @@ from requorum.offline.backups.format import (
     list_backups,
 )
 from requorum.offline.backups.stores.base import NewBackup, Store, StoreError, Write
-from requorum.remote.atomic_file import atomic_file
 from requorum.remote.control_lock import Lock
 
 
@@ -49,6 +50,7 @@ class DirectoryStore(Store):
         part = self.location / f"{name}{PARTIAL}"
         part.mkdir(mode=0o700)
         try:
+            hide_from_git(part)
             yield _NewDirectory(self, part, now)
         finally:
             shutil.rmtree(part, ignore_errors=True)
@@ -58,11 +60,7 @@ class DirectoryStore(Store):
         with atomic_file(part / MANIFEST) as file:
             file.write(manifest.text().encode())
         directory = part.rename(self.location / directory_name(self.cluster, manifest.taken_at))
-        descriptor = os.open(self.location, os.O_RDONLY)
-        try:
-            os.fsync(descriptor)  # before any older backup is removed
-        finally:
-            os.close(descriptor)
+        sync_directory(self.location)  # before any older backup is removed
         return Backup(LocalFolder(directory), manifest)
 
     def remove(self, backup: Backup) -> None:

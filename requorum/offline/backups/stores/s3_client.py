@@ -48,118 +48,80 @@ _ENCRYPTION = (
 _CREATING = ("put_object", "create_multipart_upload")
 """The operations that choose an object's encryption. S3 rejects those headers in any other."""
 _TOKEN = re.compile(r"[A-Za-z0-9+/=%]{40,}")
-_FAULTS = (
-    # The server's error codes or botocore's exception classes, the error number, the reason and the advice.
-    ("NoSuchKey 404", errno.ENOENT, "there is no such object", "Check the URL and AWS_ENDPOINT_URL."),
-    (
-        "NoSuchBucket",
-        None,
-        "the bucket does not exist",
-        "Check the bucket's name and AWS_ENDPOINT_URL. Requorum does not create buckets.",
+
+
+class _Fault(NamedTuple):
+    reason: str
+    advice: str
+    number: int | None = None
+
+
+_FAULTS = {
+    "NoSuchKey 404": _Fault("there is no such object", "Check the URL and AWS_ENDPOINT_URL.", errno.ENOENT),
+    "NoSuchBucket": _Fault(
+        "the bucket does not exist", "Check the bucket's name and AWS_ENDPOINT_URL. Requorum does not create buckets."
     ),
-    (
-        "InvalidAccessKeyId SignatureDoesNotMatch InvalidToken",
-        None,
-        "the server rejected the credentials",
-        _CREDENTIALS,
+    "InvalidAccessKeyId SignatureDoesNotMatch InvalidToken": _Fault(
+        "the server rejected the credentials", _CREDENTIALS
     ),
-    (
-        "ExpiredToken SSOError TokenRetrievalError LoginRefreshRequired LoginTokenLoadError",
-        None,
-        "the credentials have expired",
-        "Log in again, or renew AWS_SESSION_TOKEN.",
+    "ExpiredToken SSOError TokenRetrievalError LoginRefreshRequired LoginTokenLoadError": _Fault(
+        "the credentials have expired", "Log in again, or renew AWS_SESSION_TOKEN."
     ),
-    (
-        "NoCredentialsError PartialCredentialsError CredentialRetrievalError",
-        None,
-        "no complete AWS credentials were found",
-        _CREDENTIALS,
+    "NoCredentialsError PartialCredentialsError CredentialRetrievalError": _Fault(
+        "no complete AWS credentials were found", _CREDENTIALS
     ),
-    (
-        "ProfileNotFound ConfigParseError",
-        None,
-        "the AWS profile is missing or malformed",
-        "Check AWS_PROFILE, ~/.aws/config and ~/.aws/credentials.",
+    "ProfileNotFound ConfigParseError": _Fault(
+        "the AWS profile is missing or malformed", "Check AWS_PROFILE, ~/.aws/config and ~/.aws/credentials."
     ),
-    (
-        "AccessDenied 403",
-        errno.EACCES,
-        "the credentials are not allowed to {action}",
-        f"Check the access policy. {_CREDENTIALS}",
+    "AccessDenied 403": _Fault(
+        "the credentials are not allowed to {action}", f"Check the access policy. {_CREDENTIALS}", errno.EACCES
     ),
-    (
-        "MissingDependencyException",
-        None,
-        "these AWS settings need botocore[crt], which is not installed",
-        f"{_PIP} 'botocore[crt]'",
+    "MissingDependencyException": _Fault(
+        "these AWS settings need botocore[crt], which is not installed", f"{_PIP} 'botocore[crt]'"
     ),
-    (
-        "SecondLevelDomainForbidden PathStyleDomainForbidden VirtualHostDomainRequired",
-        None,
-        "the server needs the bucket's name in the host name",
-        f"{_STYLE} virtual",
+    "SecondLevelDomainForbidden PathStyleDomainForbidden VirtualHostDomainRequired": _Fault(
+        "the server needs the bucket's name in the host name", f"{_STYLE} virtual"
     ),
-    ("InvalidS3AddressingStyleError", None, "the addressing style is not auto, path or virtual", f"{_STYLE} auto"),
-    ("InvalidDNSNameError", None, "the bucket's name cannot be part of a host name", f"{_STYLE} path"),
-    ("RequestTimeTooSkewed", None, "the server's clock differs too much from this machine's", "Correct the clock."),
-    (
-        "AuthorizationHeaderMalformed PermanentRedirect InvalidRegionError",
-        None,
-        "the region is wrong",
-        "Set AWS_REGION to the bucket's region.",
+    "InvalidS3AddressingStyleError": _Fault("the addressing style is not auto, path or virtual", f"{_STYLE} auto"),
+    "InvalidDNSNameError": _Fault("the bucket's name cannot be part of a host name", f"{_STYLE} path"),
+    "RequestTimeTooSkewed": _Fault("the server's clock differs too much from this machine's", "Correct the clock."),
+    "AuthorizationHeaderMalformed PermanentRedirect InvalidRegionError": _Fault(
+        "the region is wrong", "Set AWS_REGION to the bucket's region."
     ),
-    (
-        "InvalidObjectState",
-        errno.ENODATA,
-        "the object is in an archive storage class",
-        "Retrieve it with `aws s3api restore-object`.",
+    "InvalidObjectState": _Fault(
+        "the object is in an archive storage class", "Retrieve it with `aws s3api restore-object`.", errno.ENODATA
     ),
-    (
-        "PreconditionFailed ConditionalRequestConflict",
-        errno.EEXIST,
-        "another process has written the object",
-        "Try again.",
+    "PreconditionFailed ConditionalRequestConflict": _Fault(
+        "another process has written the object", "Try again.", errno.EEXIST
     ),
-    ("NotImplemented 501", errno.ENOSYS, "the server does not implement the request to {action}", _ENDPOINT),
-    (
-        "SSLError",
-        None,
+    "NotImplemented 501": _Fault("the server does not implement the request to {action}", _ENDPOINT, errno.ENOSYS),
+    "SSLError": _Fault(
         "the TLS connection to the server failed",
         "Check AWS_ENDPOINT_URL. For a private CA, set AWS_CA_BUNDLE to its file.",
     ),
-    ("ReadTimeoutError", None, "the S3 server did not respond in time", _ENDPOINT),
-    (
-        "ConnectionClosedError ResponseStreamingError IncompleteReadError",
-        None,
-        "the connection to the S3 server was lost",
-        _ENDPOINT,
+    "ReadTimeoutError": _Fault("the S3 server did not respond in time", _ENDPOINT),
+    "ConnectionClosedError ResponseStreamingError IncompleteReadError": _Fault(
+        "the connection to the S3 server was lost", _ENDPOINT
     ),
-    ("ConnectionError", None, "the S3 server is unreachable", _ENDPOINT),
-    (
-        "ValueError",
-        None,
-        "an AWS setting is malformed",
-        "Check the AWS variables. AWS_ENDPOINT_URL must begin with https:// or http://.",
+    "ConnectionError": _Fault("the S3 server is unreachable", _ENDPOINT),
+    "ValueError": _Fault(
+        "an AWS setting is malformed", "Check the AWS variables. AWS_ENDPOINT_URL must begin with https:// or http://."
     ),
-    ("HTTPClientError", None, "the request to {action} failed with {name}", _ENDPOINT),
-    ("BotoCoreError", None, "boto3 cannot make the request to {action} ({name})", _SETTINGS),
-    (
-        "ClientError",
-        None,
-        "the request to {action} failed with {name}",
-        "Check the bucket's settings and the S3 server's log.",
+    "HTTPClientError": _Fault("the request to {action} failed with {name}", _ENDPOINT),
+    "BotoCoreError": _Fault("boto3 cannot make the request to {action} ({name})", _SETTINGS),
+    "ClientError": _Fault(
+        "the request to {action} failed with {name}", "Check the bucket's settings and the S3 server's log."
     ),
-)
+}
+"""By the server's error codes or botocore's exception classes. The first that matches counts."""
 
 
-def _explain(error: Exception, reply: dict[str, Any], url: S3Url, operation: str) -> tuple[str, str, int | None]:
+def _explain(error: Exception, reply: dict[str, Any], url: S3Url, operation: str) -> _Fault:
     """Return the reason, the advice and the error number for a failure. `reply` is empty unless a server sent it."""
     code = str(reply.get("Error", {}).get("Code", ""))
     kinds = {code, *(kind.__name__ for kind in type(error).__mro__)}
-    number, reason, advice = next(
-        (fault[1:] for fault in _FAULTS if kinds.intersection(fault[0].split())),
-        (None, "the request to {action} failed with {name}", _ENDPOINT),
-    )
+    faults = (fault for codes, fault in _FAULTS.items() if kinds.intersection(codes.split()))
+    reason, advice, number = next(faults, _FAULTS["HTTPClientError"])
     if operation in _CREATING and reply.get("ResponseMetadata", {}).get("HTTPStatusCode") in (400, 403):
         advice += f"\n{_ENCRYPTION}"
     if "ConnectionError" in kinds:
@@ -168,7 +130,7 @@ def _explain(error: Exception, reply: dict[str, Any], url: S3Url, operation: str
             advice += f"\nThe bucket's name was put in the host name, which the server may not support. {_STYLE} path"
     action = {"list": "list", "get": "read", "head": "read", "delete": "delete"}.get(operation.split("_")[0], "write")
     name = code if re.fullmatch(r"[\w.]{1,64}", code) else type(error).__name__
-    return reason.format(action=action, name=name), advice, number
+    return _Fault(reason.format(action=action, name=name), advice, number)
 
 
 def _encryption_arguments(url: S3Url) -> dict[str, str]:

@@ -1,4 +1,4 @@
-"""Sort inputs into histories, each with its newest input. `etcd.storage.descent` has the rule for two databases.
+"""Describe and compare inputs for `decide`. `etcd.storage.descent` has the rule for two databases.
 
 Invariant: a snapshot takes the place of a member only if it is shown to continue that member's writes. If a compaction
 hides how two inputs are related, one counts as older only if nothing contradicts that, and the output says so.
@@ -12,10 +12,15 @@ from dataclasses import dataclass, field, replace
 from functools import cache, cached_property
 from itertools import product
 
+from requorum.common.consent import Consent
+from requorum.common.decisions import Decisions
 from requorum.etcd.storage.ancestry import has_writes, is_produced_by
 from requorum.etcd.storage.descent import Relation, State, has_restore_between, is_altered_copy, relate
 from requorum.etcd.storage.errors import DataError
-from requorum.etcd.storage.keyless import find_lacking
+from requorum.etcd.survival import records
+from requorum.etcd.survival.comparison import Comparison, Link
+from requorum.etcd.survival.decision import Decision, Question, Terms, decide
+from requorum.etcd.survival.records import Record
 from requorum.offline.salvage.inputs import Input
 from requorum.offline.salvage.inspection.member import Inspection
 
@@ -42,7 +47,7 @@ class History:
         return any(_is_base(kept) or kept.database.size for kept in self.kept)
 
 
-class Histories:
+class Histories(Comparison[Inspection]):
     """Compares each pair of inputs at most once. It is usable while their files are open.
 
     Args:
@@ -52,7 +57,6 @@ class Histories:
     def __init__(self, inputs: Sequence[Inspection], *, has_vote: bool = True) -> None:
         self.inputs = inputs
         self._has_vote = has_vote
-        self._written = [inspection for inspection in inputs if has_known_writes(inspection)]
         self._state_of = cache(_read_state)
         self._is_in_wal = cache(_is_in_wal)
         self._relations: dict[frozenset[Inspection], Relation] = {}
@@ -60,33 +64,24 @@ class Histories:
     @cached_property
     def choices(self) -> list[History]:
         """The histories, those of members first. If there are several, their revisions do not show which is wanted."""
-        if not self._written:
-            return [History(self.inputs[0], list(self.inputs))]
-        histories = self._split(self._written)
-        first = histories[0]
-        has_base = any(_is_base(kept) for kept in first.kept if kept in self._written and kept not in first.assumed)
-        if len(histories) == 1 and not has_base and len(fallbacks := self._split(first.assumed)) > 1:
-            return [self._gather(first.newest, without=first.assumed), *fallbacks]
-        return histories
+        histories = self._decide().histories
+        return list(map(self._describe, histories)) or [History(self.inputs[0], list(self.inputs))]
 
     @property
     def own(self) -> History | None:
         """The only history, or else the only one that has a member's data."""
         if len(self.choices) == 1:
             return self.choices[0]
-        members = set(filter(_is_member, self._written))
+        members = set(filter(_is_member, filter(has_known_writes, self.inputs)))
         of_members = [history for history in self.choices if members.intersection(history.kept)]
         return of_members[0] if len(of_members) == 1 else None
 
-    def select(self, label: str) -> History:
-        """Return the history that the operator means by an input. Among several, a snapshot stands for its own revision."""
-        named = next(inspection for inspection in self.inputs if inspection.source.label == label)
-        containing = [history for history in self.choices if named in history.kept]
-        if _is_member(named) and len(containing) == 1:
-            return containing[0]
-        if len(self.choices) == 1 and named not in self.choices[0].assumed:
-            return self.choices[0]
-        return self._gather(named)
+    def select(self, label: str) -> History | None:
+        """Return the history that the operator means by an input, or the only one; None if they have to choose."""
+        decision = self._decide(label)
+        if decision.question is Question.HISTORY:
+            return None
+        return self._describe(decision.kept) if decision.kept else self.choices[0]
 
     def relation(self, inspection: Inspection, other: Inspection) -> Relation:
         pair = frozenset((inspection, other))
@@ -94,51 +89,45 @@ class Histories:
             self._relations[pair] = self._relate(inspection, other)
         return self._relations[pair]
 
-    def _split(self, inputs: Sequence[Inspection]) -> list[History]:
-        histories = []
-        remaining = sorted(inputs, key=lambda inspection: not _is_member(inspection))
-        while remaining:
-            newest = min(remaining, key=lambda candidate: self._is_outdated(candidate, remaining))
-            history = self._gather(newest)
-            histories.append(history)
-            remaining = [inspection for inspection in remaining if inspection not in history.kept]
-        return histories
+    def find_conflict(self, history: Sequence[Record[Inspection]], record: Record[Inspection]) -> str:
+        if self.relation(history[0].source, record.source) is Relation.DIFFERENT:
+            return f"{history[0].name} and {record.name} have different data."
+        return ""
 
-    def _is_outdated(self, candidate: Inspection, inputs: Sequence[Inspection]) -> bool:
-        return any(is_newer(other, candidate) and self._supersedes(other, candidate) for other in inputs)
+    def is_newer(self, record: Record[Inspection], other: Record[Inspection]) -> bool:
+        return is_newer(record.source, other.source)
 
-    def _gather(self, newest: Inspection, without: Sequence[Inspection] = ()) -> History:
-        """Return an input with its older states. Inputs without known writes go with every history."""
-        candidates = [
-            older
-            for older in self._written
-            if older is not newest and older not in without and self.relation(newest, older) is not Relation.DIFFERENT
-        ]
-        shown = self._follow(newest, candidates, may_assume=False)
-        reached = self._follow(newest, candidates, may_assume=True)
-        history = History(newest, [])
+    def link(self, newer: Record[Inspection], older: Record[Inspection]) -> Link:
+        if not self._supersedes(newer.source, older.source):
+            return Link.NONE
+        return Link.SHOWN if self.relation(newer.source, older.source) is Relation.SAME else Link.ASSUMED
+
+    def is_base(self, record: Record[Inspection]) -> bool:
+        return _is_base(record.source)
+
+    def has_later_writes(self, record: Record[Inspection], survivor: Record[Inspection]) -> bool:
+        # A quorum will not take the further entries of a member that has to be replaced.
+        return survivor.lacks(record) or (survivor.is_serving and self.is_newer(record, survivor))
+
+    def _decide(self, preferred: str = "") -> Decision[Inspection]:
+        terms = Terms(Consent(Decisions(survivor=preferred)), is_name_enough=True, may_go_back=True)
+        return decide(list(map(record_input, self.inputs)), self, terms)
+
+    def _describe(self, group: records.History[Inspection]) -> History:
+        """Return a history with what a salvage needs to know. Inputs without known writes go with every history."""
+        newest, *earlier = group.sources
+        assumed = [record.source for record in group.assumed]
+        history = History(newest, [], assumed=[inspection for inspection in self.inputs if inspection in assumed])
         for inspection in self.inputs:
-            if inspection in self._written and inspection not in reached:
-                history.left_out.append(inspection)
-            else:
+            if inspection in group.sources or not has_known_writes(inspection):
                 history.kept.append(inspection)
-        for older in reached[1:]:
-            if older not in shown:
-                history.assumed.append(older)
-            successors = (newer for newer in reached if newer is newest or is_newer(newer, older))
+            else:
+                history.left_out.append(inspection)
+        for older in earlier:
+            successors = (newer for newer in group.sources if newer is newest or is_newer(newer, older))
             if any(self._supersedes(newer, older) and self._has_restore_between(older, newer) for newer in successors):
                 history.before_restore.append(older)
         return history
-
-    def _follow(self, newest: Inspection, candidates: Sequence[Inspection], *, may_assume: bool) -> list[Inspection]:
-        reached = [newest]
-        for newer in reached:  # The list grows.
-            for older in candidates:
-                if older in reached or not self._supersedes(newer, older):
-                    continue
-                if may_assume or self.relation(newer, older) is Relation.SAME:
-                    reached.append(older)
-        return reached
 
     def _supersedes(self, newer: Inspection, older: Inspection) -> bool:
         """Return whether one input may be used instead of another without the operator's choice."""
@@ -191,13 +180,26 @@ class Histories:
         return relation
 
 
+def record_input(inspection: Inspection) -> Record[Inspection]:
+    return Record(
+        inspection.source.label,
+        inspection,
+        stored=inspection.stored,
+        reach=inspection.reach,
+        cluster_id=inspection.cluster_id,
+        last=inspection.last,
+        committed=inspection.committed,
+        has_writes=has_known_writes(inspection),
+        is_eligible=inspection.starts == "yes",
+        is_damaged=bool(inspection.damage),
+        is_spare=not _is_member(inspection),
+    )
+
+
 def is_newer(candidate: Inspection, other: Inspection) -> bool:
     """Order two inputs of one history: members as Raft does, and a snapshot by its revision, which a restore keeps."""
     if not (candidate.stretches and other.stretches) and candidate.revision and other.revision:
-        if candidate.highest_revision != other.highest_revision:
-            return candidate.highest_revision > other.highest_revision
-        has_more = bool(find_lacking(other.last_keyless, candidate.last_keyless))
-        return has_more and not find_lacking(candidate.last_keyless, other.last_keyless)
+        return candidate.reach.is_ahead_of(other.reach) and not other.reach.is_ahead_of(candidate.reach)
     return candidate.last > other.last if candidate.last[0] and other.last[0] else candidate.last[1] > other.last[1]
 
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from contextlib import ExitStack, suppress
 from dataclasses import dataclass, field, replace
 from functools import cached_property
@@ -18,11 +18,13 @@ from requorum.etcd.storage.errors import DataError
 from requorum.etcd.storage.keyless import Keyless, read_keyless
 from requorum.etcd.storage.leases import Renewals
 from requorum.etcd.storage.startup import Startup
+from requorum.etcd.storage.wal.decode import Content
 from requorum.etcd.storage.wal.log import NAME, Log
 from requorum.etcd.storage.wal.remains import read_remains
 from requorum.etcd.storage.wal.stretch import Stretch
+from requorum.etcd.survival.records import Contents
 from requorum.etcd.versions import capabilities
-from requorum.offline.backups.database_file import Database, FileImage, inspect_database
+from requorum.offline.backups.database_file import Database, FileImage, Finding, inspect_database
 from requorum.offline.backups.key_store import SnapshotStore
 from requorum.offline.backups.snapshot_file import read_local, unreadable
 from requorum.offline.salvage.input_files import map_segment
@@ -104,6 +106,14 @@ class Inspection:
         """The users, roles and leases after the readable entries of the WAL."""
         return self.keyless_after(self.stretches)
 
+    @property
+    def stored(self) -> Contents:
+        return Contents(self.revision or 0, self.keyless)
+
+    @property
+    def reach(self) -> Contents:
+        return Contents(self.highest_revision, self.last_keyless)
+
     def keyless_after(self, stretches: Sequence[Stretch]) -> Keyless | None:
         with suppress(DataError):
             return self.keyless and self.keyless.after(stretches)
@@ -141,14 +151,13 @@ def inspect_input(source: Input, files: ExitStack, *, with_usage: bool = False) 
         inspection = Inspection(source, database, starts="yes" if is_member else "after-restore", notes=[*source.notes])
         if database.damage:  # etcd creates a new database in place of a missing or empty one
             inspection.add_damage(database.damage, "yes" if is_member and not database.size else database.starts)
-        is_restored = False
+        paths = _list_files(source) if is_member else {}
         if is_member:
-            paths = _list_files(source)
-            _read_wal(inspection, paths, files)
-            is_restored = _compare_with_wal(inspection) and bool(inspection.log and inspection.log.is_restored)
-            if inspection.log:
-                _check_startup(inspection, inspection.log, paths)
-        for finding in database.list_findings(inspection.unapplied_writes or 0, is_restored=is_restored):
+            _read_wal(inspection, map_wal(source, files), paths)
+        findings = _judge_database(inspection)
+        if inspection.log:
+            _check_startup(inspection, inspection.log, paths)
+        for finding in findings:
             inspection.may_have_lost_keys |= finding.may_have_lost_keys
             if finding.starts:
                 inspection.add_damage(finding.sentence, finding.starts)
@@ -157,6 +166,27 @@ def inspect_input(source: Input, files: ExitStack, *, with_usage: bool = False) 
     except OSError as error:
         raise unreadable(str(error.filename or source.label), error) from None
     return inspection
+
+
+def find_database_damage(path: Path, segments: Sequence[tuple[str, Content]]) -> str:
+    """Return why `inspect_input` would not trust a member's keys, as a sentence; empty if it would. Raises OSError.
+
+    `path` is its database or a snapshot of it, and `segments` are its WAL. Damage to the WAL itself is not reported.
+    """
+    with path.open("rb") as file:
+        database = inspect_database(file, is_member=True, with_usage=False)
+        inspection = Inspection(Input(path.name, path, "member", database=path), database)
+        _read_wal(inspection, segments, ())
+        for finding in _judge_database(inspection):
+            if finding.starts and finding.may_have_lost_keys:
+                return finding.sentence
+        return database.damage
+
+
+def map_wal(source: Input, files: ExitStack) -> list[tuple[str, Content]]:
+    """Return the name and content of each WAL segment, in order, until `files` is closed. Raises OSError."""
+    paths = _list_files(source)
+    return [(name, map_segment(paths[name], files)) for name in sorted(paths) if NAME.fullmatch(name)]
 
 
 def find_start_damage(source: Input, log: Log) -> list[str]:
@@ -175,12 +205,11 @@ def _list_files(source: Input) -> dict[str, Path]:
     return {path.name: path for folder in (source.snap_dir, source.wal_dir) if folder for path in folder.iterdir()}
 
 
-def _read_wal(inspection: Inspection, paths: dict[str, Path], files: ExitStack) -> None:
-    segments = [(name, map_segment(paths[name], files)) for name in sorted(paths) if NAME.fullmatch(name)]
+def _read_wal(inspection: Inspection, segments: Sequence[tuple[str, Content]], names: Collection[str]) -> None:
     if not segments:
         inspection.add_damage("The WAL (member/wal) is missing, so etcd would act as a new member.", "unsafe")
         return
-    remains = read_remains(inspection.source.label, segments, paths)
+    remains = read_remains(inspection.source.label, segments, names)
     log = inspection.log = remains.log
     inspection.cluster_id = remains.cluster_id
     inspection.member_id = max(
@@ -205,6 +234,12 @@ def _has_new_wal(member: Inspection) -> bool:
     with suppress(DataError):
         return stretch.needs_no_base and stretch.last < member.applied and not has_writes(stretch)
     return False
+
+
+def _judge_database(inspection: Inspection) -> list[Finding]:
+    """Compare the database with the WAL, which may set its `damage`, and return what else is wrong with it."""
+    is_restored = _compare_with_wal(inspection) and bool(inspection.log and inspection.log.is_restored)
+    return list(inspection.database.list_findings(inspection.unapplied_writes or 0, is_restored=is_restored))
 
 
 def _compare_with_wal(inspection: Inspection) -> bool:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import textwrap
 from collections.abc import Iterable, Iterator, Sequence
+from datetime import datetime, timezone
 from typing import Any, NamedTuple
 
 from requorum.common import invocation
@@ -11,16 +12,16 @@ from requorum.common.invocation import as_argument
 from requorum.common.parsing.urls import without_credentials
 from requorum.common.parsing.utf8 import escape, printable
 from requorum.common.request import identity_arguments
-from requorum.common.text import plural, size
-from requorum.etcd.bump import MARGIN
-from requorum.etcd.storage.control_plane import KUBERNETES_PREFIXES
+from requorum.common.text import align, plural, size
+from requorum.etcd.bump import choose_amount, restore_flags
+from requorum.etcd.storage.backend import read_record, revision_of, serve_image
 from requorum.etcd.storage.usage import Consumer
 from requorum.offline.backups.database_file import Database
 from requorum.offline.salvage.advice import find_unused_output
 from requorum.offline.salvage.inputs import describe_unopened
 from requorum.offline.salvage.inspection.comparison import Comparison
 from requorum.offline.salvage.inspection.member import Inspection
-from requorum.offline.salvage.inspection.space import align, list_keys, list_prefixes
+from requorum.offline.salvage.inspection.space import list_keys, list_prefixes
 
 Row = tuple[str, str | list[str]]
 """A label, with prose or with lines that are not wrapped."""
@@ -124,11 +125,21 @@ def advise(
         return text, [salvage()]
     if len(inputs) == 1 and inputs[0].database.has_checksum and inputs[0].source.database == inputs[0].source.given:
         command = ["etcdutl", "snapshot", "restore", as_argument(inputs[0].source.given), "--data-dir", "restored.etcd"]
-        usage = inputs[0].database.usage
-        if usage and any(prefix.text.startswith(KUBERNETES_PREFIXES) for prefix in usage.largest):
-            command += ["--bump-revision", str(MARGIN), "--mark-compacted"]  # or its clients keep stale caches
-        return "Restore it with your distribution's command, or with:", [invocation.join(command)]
+        command += restore_flags(_choose_bump(inputs[0]))
+        text = (
+            "Clients need a revision bump. For tools that cannot make one, use `salvage --bump` first. "
+            "Restore it with your distribution's command, or with:"
+        )
+        return text, [invocation.join(command)]
     return "To make a snapshot that etcd can restore:", [salvage()]
+
+
+def _choose_bump(snapshot: Inspection) -> int:
+    """Return the amount for `snapshot restore`, which adds it to the revision of the last record."""
+    image = snapshot.database.image
+    record = serve_image(read_record(b"\xff" * 17), image) if image else None
+    last_record = revision_of(record[1])[0] if record else 1
+    return choose_amount(last_record, snapshot.highest_revision, datetime.now(timezone.utc))
 
 
 def warn_of_divergence(inputs: Sequence[Inspection]) -> str:
@@ -165,13 +176,9 @@ def advise_on_quota(inputs: Sequence[Inspection], comparison: Comparison) -> Ite
     if not has_room(usage.size, db.size):
         yield Step("The live keys take most of the database, so a compaction would free little.")
         return
-    etcdctl = 'ETCDCTL_API=3 etcdctl --endpoints="${RESTORED:?}" --command-timeout=10m'
     yield Step(
         f"If the old quota is well above {size(usage.size)}, you can keep it and drop the history instead. "
-        "Without etcdctl, add `--bump` to the salvage, which also raises the revision. Otherwise, "
-        "start etcd, set RESTORED to the client URLs of all restored members, with commas between them, and run "
-        "these with your TLS options, before any client writes. Continue if the revision has already been compacted.",
-        [f"{etcdctl} compaction --physical {db.revision}", f"{etcdctl} defrag", f"{etcdctl} alarm disarm"],
+        "To do so, add `--bump` to the salvage, which also raises the revision."
     )
 
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from requorum.common.parsing.utf8 import escape
-from requorum.common.text import plural, size
+from requorum.common.text import align, plural, size
 from requorum.etcd.storage.usage import Consumer, Usage
 
 
@@ -39,9 +39,3 @@ def advise_on_writers(usage: Usage | None) -> str:
     lines.append("The largest prefixes were:")
     lines += [f"  {line}" for line in list_prefixes(usage.largest_prefixes)]
     return "\n".join(lines)
-
-
-def align(rows: Sequence[Sequence[str]]) -> list[str]:
-    """Return the lines of a table."""
-    widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
-    return ["  ".join([*map(str.ljust, row[:-1], widths), row[-1]]) for row in rows]

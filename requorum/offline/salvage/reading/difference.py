@@ -10,7 +10,9 @@ from dataclasses import dataclass, field
 from itertools import islice
 
 from requorum.common.parsing.utf8 import escape
-from requorum.offline.salvage.reading.pairing import Side, compare
+from requorum.common.text import and_more
+from requorum.offline.salvage.reading import pairing
+from requorum.offline.salvage.reading.pairing import Side
 
 KINDS = {"-": "removed", "~": "changed", "+": "added"}
 _LINES = 18
@@ -32,7 +34,7 @@ class Group:
 def find_differences(old: Side, new: Side, prefix: bytes, *, keep_all: bool) -> list[Group]:
     """Return the keys that differ, grouped by prefix and in etcd's order."""
     groups: dict[bytes, Group] = {}
-    for sign, key in compare(old, new):
+    for sign, key, _, _ in pairing.find_differences(old, new):
         directory = _DIRECTORIES[bool(prefix)].match(key, len(prefix))
         name = key[: directory.end()] if directory else prefix
         if name not in groups:
@@ -60,7 +62,7 @@ def describe(groups: list[Group], *, show_all: bool) -> Iterator[str]:
             listed += 1
             yield line
     if len(shown) < len(groups):
-        yield f"and {len(groups) - len(shown):,} more prefixes"
+        yield f"{and_more(len(groups) - len(shown), grouped=True)} prefixes"
     total = sum((group.counts for group in groups), Counter[str]())
     hint = " `--all` lists every key." if listed < total.total() else ""
     yield f"In all: {_describe_counts(total)}.{hint}" if total else "No key differs."

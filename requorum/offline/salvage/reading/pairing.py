@@ -6,7 +6,6 @@ revisions. If the newest record of a key is one that both have, its value is nev
 
 from __future__ import annotations
 
-import hashlib
 import sqlite3
 from array import array
 from collections.abc import Iterator
@@ -18,6 +17,7 @@ from requorum.common import progress
 from requorum.etcd.storage.backend import find_buckets, revision_of, user_key
 from requorum.etcd.storage.bolt_pages import HEAD, Item, Page, newest_meta
 from requorum.etcd.storage.bolt_reader import leaves, page_at
+from requorum.etcd.storage.key_digests import digest
 from requorum.etcd.storage.mvcc import KeyRange
 from requorum.etcd.storage.protobuf import encode_field, parse
 from requorum.offline.salvage.reading.source import Source
@@ -37,7 +37,6 @@ _PUT_NAME_BYTES = 17
 _DIGEST_BYTES = 16
 _CREATE_REVISION_FIELD = 2
 _VALUE_FIELD = 5
-_LEASE_FIELD = 6
 _Record = tuple[bytes, bytes, int]
 """The revision under which it is stored, its content and its place."""
 _END: _Record = (b"\xff", b"", _NOWHERE)
@@ -47,6 +46,7 @@ class Difference(NamedTuple):
     """A key that differs, with the place of its newest record on each side."""
 
     sign: str
+    """`-`, `~` or `+`."""
     key: bytes
     old_place: int
     new_place: int
@@ -63,7 +63,7 @@ class Difference(NamedTuple):
 
 
 class Side:
-    """One of the two sources. `key_count` and `wal` are complete once `compare` has ended."""
+    """One of the two sources. `key_count` and `wal` are complete once `find_differences` has ended."""
 
     def __init__(self, source: Source, prefix: bytes, at: int = 0) -> None:
         """Writes that are not known to be committed are included up to the revision `at`."""
@@ -122,11 +122,11 @@ class Side:
             name = change.revision.to_bytes(8, "big") + b"_" + position.to_bytes(8, "big")
             place = _IN_WAL + number * _NEXT_RECORD
             record = parse(change.record)
-            self._wal_digests += _digest(record.bytes(_VALUE_FIELD))
+            self._wal_digests += digest(record.bytes(_VALUE_FIELD))
             self._wal_creations.append(record.number(_CREATE_REVISION_FIELD))
             self._wal_revisions.append(change.revision)
             if change.record:
-                yield name, _without_defaults(change.record), place + _HAS_VALUE
+                yield name, change.record, place + _HAS_VALUE
             else:
                 yield name + b"t", encode_field(1, change.key), place
 
@@ -158,7 +158,7 @@ class Side:
 
     def digest_at(self, place: int) -> bytes:
         if place < _IN_WAL:
-            return _digest(self.value_at(place))
+            return digest(self.value_at(place))
         start = (place - _IN_WAL) // _NEXT_RECORD * _DIGEST_BYTES
         return bytes(self._wal_digests[start : start + _DIGEST_BYTES])
 
@@ -169,25 +169,8 @@ class Side:
         return self._last_items
 
 
-def _without_defaults(record: bytes) -> bytes:
-    """Return a record as etcd encodes it, without an empty value or a lease of 0."""
-    message = parse(record)
-    fields = ((tag, message.bytes(tag) or message.number(tag)) for tag in range(1, _LEASE_FIELD + 1))
-    return b"".join(encode_field(tag, value) for tag, value in fields if value)
-
-
-def _digest(value: bytes) -> bytes:
-    return hashlib.blake2b(value, digest_size=_DIGEST_BYTES).digest()
-
-
-def compare(old: Side, new: Side) -> Iterator[tuple[str, bytes]]:
-    """Yield `-`, `~` or `+` with each key that differs, in etcd's order. Raises DataError and OSError."""
-    for difference in find_differences(old, new):
-        yield difference.sign, difference.key
-
-
 def find_differences(old: Side, new: Side) -> Iterator[Difference]:
-    """Yield the keys of `compare` with their records. Raises DataError and OSError."""
+    """Yield each key that differs, in etcd's order. Raises DataError and OSError."""
     try:
         with closing(sqlite3.connect("")) as sql:  # SQLite unlinks this file as soon as it has opened it.
             sql.executescript("PRAGMA journal_mode = OFF; CREATE TABLE records (key, old, new)")

@@ -134,6 +134,13 @@ class Sides:
         later = (entry for entry in wal if (entry.term, entry.index) > end and not entry.type)
         return not any(_is_unlisted_write(read_request(entry.data)) for entry in later)
 
+    @property
+    def has_later_revisions(self) -> bool:
+        """Whether `voter` may have reached revisions that the survivor had not."""
+        if not self.voter or self._forced is None or self._has_no_own_write:
+            return False
+        return self.discarded.wal.last_revision > self._forced.revision
+
     def _is_deleted(self, difference: Difference) -> bool:
         """Return whether the discarded data has deleted a key that only the kept data has."""
         if self.discarded.source.has_only_wal:

@@ -10,7 +10,7 @@ from requorum.common import progress
 from requorum.etcd.storage.errors import DataError
 from requorum.etcd.storage.mvcc import KeyRange
 from requorum.etcd.storage.protobuf import encode
-from requorum.etcd.storage.requests import Delete, Put, Revoke, possible_writes, read_request
+from requorum.etcd.storage.requests import Delete, Put, Revoke, possible_writes, read_request, read_requests
 from requorum.etcd.storage.wal.stretch import Stretch
 from requorum.etcd.storage.wal_records import RecordingKeyspace
 from requorum.etcd.storage.writer import read_releases
@@ -93,10 +93,7 @@ class WalChanges:
     def _guess(self) -> Iterator[Change]:
         """Yield every change that the entries can make. Without a database, no condition can be evaluated."""
         leases: dict[bytes, int] = {}
-        for entry in self._source.entries:
-            if entry.type:
-                continue
-            request = read_request(entry.data)
+        for request in read_requests(self._source.entries):
             for write in possible_writes(request):
                 if isinstance(write, Put):
                     if write.key in self._keys and not write.keeps_value:

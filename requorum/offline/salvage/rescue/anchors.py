@@ -15,12 +15,12 @@ from requorum.etcd.storage.requests import (
     Auth,
     Delete,
     Grant,
-    Operation,
     Put,
     Request,
     Revoke,
     SetAlarm,
     Txn,
+    possible_writes,
     read_request,
 )
 from requorum.etcd.storage.wal.stretch import Stretch
@@ -131,13 +131,9 @@ def _is_plain(put: Put) -> bool:
     return not (put.lease or put.keeps_value or put.keeps_lease)
 
 
-def puts_of(request: Request | Operation) -> Iterator[Put]:
+def puts_of(request: Request) -> Iterator[Put]:
     """Yield the puts of a request, including both branches of a transaction."""
-    if isinstance(request, Put):
-        yield request
-    elif isinstance(request, Txn):
-        for operation in (*request.success, *request.failure):
-            yield from puts_of(operation)
+    return (write for write in possible_writes(request) if isinstance(write, Put))
 
 
 def _longest_rise(pairs: list[tuple[int, int]]) -> Iterator[tuple[int, int]]:

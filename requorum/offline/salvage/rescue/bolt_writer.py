@@ -8,6 +8,7 @@ from collections.abc import Iterable, Mapping
 from pathlib import Path
 from typing import BinaryIO, TypeAlias
 
+from requorum.common.files import sha256_of
 from requorum.etcd.storage.bolt_pages import (
     BRANCH,
     BRANCH_ITEM,
@@ -20,7 +21,6 @@ from requorum.etcd.storage.bolt_pages import (
     encode_meta,
 )
 from requorum.etcd.storage.errors import DataError
-from requorum.offline.backups.format import sha256_of
 
 Items: TypeAlias = Iterable[tuple[bytes, bytes]]
 """Keys and values, in ascending order of the keys."""

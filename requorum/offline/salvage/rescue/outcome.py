@@ -13,7 +13,7 @@ from pathlib import Path
 
 from requorum.common import progress
 from requorum.etcd.storage.errors import DataError
-from requorum.etcd.storage.protobuf import encode, encode_field
+from requorum.etcd.storage.protobuf import encode, encode_key_value
 from requorum.offline.salvage.rescue.bolt_writer import write_database
 from requorum.offline.salvage.rescue.cluster_state import ClusterState
 from requorum.offline.salvage.rescue.history import History
@@ -211,26 +211,15 @@ class Outcome:
                 raise DataError(f"the value of revision {version.revision} has changed since it was first read")
             sub = sub + 1 if version.revision == revision else 0
             revision = version.revision
-            yield _name(revision, sub), _encode_record(key, version, value)
+            # A corrected estimate can have moved the revision to before the key's creation.
+            created = min(version.created, revision)
+            yield _name(revision, sub), encode_key_value(key, created, revision, version.version, value, version.lease)
             task.advance(1)
         if revision < self.revision:
             # etcd's tools take the revision from the last record. The deletion of an unused key sets it harmlessly.
             candidates = (b"\0%d" % number for number in count())
             unused = next(key for key in candidates if key not in self._keys.stored)
             yield _name(self.revision, 0) + b"t", encode(unused)
-
-
-def _encode_record(key: bytes, version: Version, value: bytes) -> bytes:
-    """Encode an mvccpb.KeyValue. Like etcd, leave out an empty value and the lease 0."""
-    # A corrected estimate can have moved the revision to before the key's creation.
-    created = min(version.created, version.revision)
-    encoded = encode(key, created, version.revision, version.version)
-    if value:
-        encoded += encode_field(5, value)
-    if version.lease:
-        # A lease ID can be negative, and protobuf encodes that as an unsigned number.
-        encoded += encode_field(6, version.lease % (1 << 64))
-    return encoded
 
 
 def _name(revision: int, sub: int) -> bytes:

@@ -331,6 +331,18 @@ def test_a_key_is_accepted_on_any_of_its_lines(signed: Path, key: Path) -> None:
     assert verify(signed, allowed_signers=signers).status is Status.DAMAGED
 
 
+def test_allowed_signers_from_windows_are_read_or_name_their_fault(requorum: Command, signed: Path, key: Path) -> None:
+    signers = allow(key)
+    text = f"{signers.read_text()}\n# Zürich\n"
+    for codec in ("utf-8-sig", "utf-16"):
+        signers.write_text(text, encoding=codec, newline="\r\n")
+        assert verify(signed, allowed_signers=signers).principal == "ops@example.com"
+    signers.write_text(text, encoding="latin-1")
+    code, output = requorum("verify", signed, "--allowed-signers", signers)
+    assert code != 0
+    assert "save the file as UTF-8" in " ".join(output.split())
+
+
 @pytest.mark.parametrize(
     ("option", "expected"),
     [('valid-before="20210101"', 0), ('valid-before="20200101"', 1), ('valid-after="20990101"', 1)],
@@ -381,3 +393,11 @@ def test_a_wrong_manifest_differs_from_a_newer_one(requorum: Command, backup: Pa
     path = backup / "manifest.json"
     path.write_text(json.dumps(json.loads(path.read_text()) | {field: 99999}))
     assert requorum("verify", backup)[0] == code
+
+
+def test_a_report_alone_leads_to_its_directory(requorum: Command, tmp_path: Path) -> None:
+    write_sealed(tmp_path)
+    code, output = requorum("verify", tmp_path / "report.html")
+    assert code == Status.UNUSABLE
+    assert output.strip().endswith(f"verify {tmp_path}")
+    assert "snapshot" not in output

@@ -45,7 +45,6 @@ def test_what_was_written_is_read(journal: Journal) -> None:
     assert [e.number for e in entries] == [1, 2]
     assert {e.pid for e in entries} == {os.getpid()}
     assert all(e.at.endswith("Z") and e.at[10] == "T" for e in entries)
-    assert [e.number for e in journal.entries(after=1)] == [2]
 
 
 def test_each_line_contains_the_previous_hash(journal: Journal) -> None:

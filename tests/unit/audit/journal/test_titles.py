@@ -19,7 +19,7 @@ from tests.releases import PROJECT
 from tests.unit.builders import leaderless, stopped
 from tests.unit.etcd.units import LAYOUTS
 from tests.unit.hosts.diagnosis.observed_members import DOCKER
-from tests.unit.hosts.launchers.runtimes import compose_hosts, data_only_hosts, image_hosts, kubeadm_hosts, unit_hosts
+from tests.unit.hosts.runtimes import compose_hosts, data_only_hosts, image_hosts, kubeadm_hosts, unit_hosts
 
 FORCE, JOIN, RESTART = "test_force_new_cluster[a]", "test_join[b]", "test_restart_survivor[a]"
 RECOVERY = "20270102T014608Z"

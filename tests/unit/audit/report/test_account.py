@@ -17,7 +17,6 @@ from requorum.audit.journal.records import (
     BackupVerified,
     Confirmed,
     Ended,
-    ForcedLog,
     KeysDiscarded,
     Noted,
     RepairFound,
@@ -32,6 +31,7 @@ from requorum.common.times import duration
 from requorum.plugin.outcome import tally
 from requorum.run.loss import JOIN_ROLLBACK_LOSS, NO_LOSS, SINCE_FORCED, Loss, Unread
 from tests.unit.audit import journals, recoveries, sealed_runs
+from tests.unit.audit.report.accounts import FORCED, LOSSLESS, UNREAD, answers_of, stating, with_fields
 from tests.unit.audit.report.pages import RUNS, Page
 
 SURVIVOR = journals.SURVIVOR
@@ -47,10 +47,6 @@ def write(directory, *, adding=(), changing=lambda record: record):
     journals.JournalWriter(directory).write(iter([*records, *((last[0], record) for record in adding), last]))
     write_all(directory)
     return read_report(directory)
-
-
-def with_fields(kind, **fields):
-    return lambda record: replace(record, **fields) if record.kind == kind else record
 
 
 def read_results(directory):
@@ -196,10 +192,6 @@ def test_a_broken_journal_answers_nothing(tmp_path: Path) -> None:
 HEALTHY = ("serving",) * 3
 
 
-def answers_of(directory, *parts, name=recoveries.FIRST, mode="recovery"):
-    return account_of(recoveries.write_run(directory, name, *parts, mode=mode)).answers
-
-
 def ending(result, verdict):
     return [(1, Ended(result, 0, verdict, "", recoveries.HOSTS[:3], (), "", ""))]
 
@@ -218,7 +210,7 @@ def test_a_backup_that_two_runs_have_verified_counts_once(tmp_path: Path) -> Non
     answers_of(tmp_path, recoveries.survey(), [(0, backup)])
     fetched = [(0, replace(backup, copy="backup/data.tar"))]
     answer = answers_of(tmp_path, recoveries.survey(), fetched, name=recoveries.SECOND)["backups"]
-    assert str(answer) == "Copied off the hosts. 1 verified backup, in this run's directory."
+    assert str(answer) == "Copied off the hosts. 1 verified backup, on the control node."
 
 
 def test_an_abort_without_changes_has_rolled_nothing_back(tmp_path: Path) -> None:
@@ -252,15 +244,6 @@ def test_every_printed_page_has_the_runs_name_as_text_and_a_number(tmp_path: Pat
     assert "counter(page)" in style
 
 
-LOSSLESS = Loss("Any words.", Unread.ALL_READ, extent="none")
-UNREAD = replace(LOSSLESS, unread=Unread.UNKNOWN)
-
-
-def stating(loss, verdict="lost"):
-    change = with_fields("verdict", loss=str(loss), assessed_loss=loss.assess(recoveries.HOSTS[:3]))
-    return [(seconds, change(record)) for seconds, record in recoveries.survey(("stopped",) * 3, verdict)]
-
-
 @pytest.mark.parametrize(
     ("first", "has_forced", "second", "headline"),
     [
@@ -281,9 +264,6 @@ def test_a_later_run_keeps_the_counts(tmp_path: Path) -> None:
     summary = summarize(recoveries.write_run(tmp_path, recoveries.SECOND, stating(SINCE_FORCED, "unfinished")))
     assert summary["account"]["data_loss"]["headline"] == "22 keys, 1 user"
     assert (summary["loss"]["extent"], summary["loss"]["counts"]["deleted_keys"]) == ("some", 20)
-
-
-FORCED = replace(UNREAD, forced=ForcedLog(2**64 - 1, 2, 100, 50, voters=(1, 2, 3, 4, 5), read=(1,)))
 
 
 @pytest.mark.parametrize(

@@ -82,7 +82,8 @@ def test_several_runs_are_one_recovery(tmp_path: Path) -> None:
     assert str(loss_of(report)) == "Unknown. Writes on the lost members are lost."
     assert found[NO_RETURN].value == "Passed"
     assert found[NO_RETURN].detail.startswith("2026-11-23 02:41:20 UTC, in run 1 of 2")
-    assert f'href="../{FIRST}/report.html"' in page
+    assert "Its journal is not in this directory." in page
+    assert 'href="../' not in page
     assert first.chain.head in page
     assert summarize(report)["earlier_runs"] == (FIRST,)
     shutil.rmtree(tmp_path / FIRST)

@@ -13,8 +13,8 @@ from pathlib import Path
 
 import pytest
 
-from requorum.audit.__main__ import main
 from requorum.audit.report.render import write_all
+from requorum.cli.report import report
 from requorum.common.shell import assign
 from requorum.common.text import DISPLAY_LIMIT, command_title, diff_path, excerpt, is_diff, shorten, visible
 from requorum.hosts.clients.flannel import facts as flannel
@@ -61,7 +61,7 @@ def test_rebuilding_gives_identical_files(directory: Path) -> None:
     for name in ("report.html", "summary.json"):
         (directory / name).unlink()
     other_environment = {**os.environ, "PYTHONHASHSEED": "7", "TZ": "Asia/Tokyo", "LC_ALL": "C", "PYTHONUTF8": "0"}
-    command = [sys.executable, "-m", "requorum.audit", str(directory)]
+    command = [sys.executable, "-m", "requorum", "report", str(directory)]
     subprocess.run(command, check=True, env=other_environment, cwd=ROOT, capture_output=True)
     assert contents(directory) == first
 
@@ -169,7 +169,7 @@ def test_a_broken_journal_is_reported_at_the_top(
     assert str(tmp_path) not in text
     summary = json.loads((tmp_path / "summary.json").read_text())
     assert (summary["class"], summary["journal_fault"].split(":")[0]) == ("journal-broken", f"line {line}")
-    assert main([str(tmp_path)]) == 1
+    assert report(tmp_path) == 1
 
 
 def test_a_partial_last_line_is_ignored(tmp_path: Path) -> None:
@@ -238,10 +238,10 @@ def test_the_summary_has_exactly_the_documented_fields(tmp_path: Path) -> None:
 def test_the_command_explains_a_wrong_directory_and_verifies_a_right_one(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    assert main([str(tmp_path / "nowhere")]) == 2
+    assert report(tmp_path / "nowhere") == 2
     assert "Give a run directory, reports/<cluster>/<run>" in capsys.readouterr().err
     write(tmp_path, recovery)
-    assert main([str(tmp_path)]) == 0
+    assert report(tmp_path) == 0
     assert "The journal is intact: " in capsys.readouterr().out
 
 

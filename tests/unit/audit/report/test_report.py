@@ -100,7 +100,7 @@ def test_a_kill_during_an_action_lists_the_unknown_change(report_of: ReportOf) -
         "interrupted",
         "action",
     )
-    assert [(c.host, c.change) for c in result.unknown] == [(OTHERS[0], "mask etcd")]
+    assert [(c.host, c.change) for c in report.unknown_changes] == [(OTHERS[0], "mask etcd")]
     outcomes = {step.id: step.outcome for step in report.steps}
     assert outcomes[step_id(30, OTHERS[1])] == "passed"
     assert outcomes[step_id(31, SURVIVOR)] == "not reached"
@@ -317,4 +317,4 @@ def test_a_killed_run_still_reports_when_the_cluster_became_writable(report_of: 
     report = report_of(interrupted(), killed)
     assert report.ended is None
     assert report.writable_at == report.last
-    assert (conclude(report).writable_at, summarize(report)["writable_at"]) == (report.last, report.last)
+    assert summarize(report)["writable_at"] == report.last

@@ -135,7 +135,7 @@ def test_hours_between_runs_are_cut_and_left_blank(tmp_path: Path, monkeypatch: 
 
 
 def test_the_contents_list_every_section_and_every_link_has_a_target(tmp_path: Path) -> None:
-    page = render_page(write_run(tmp_path, SECOND, survey(), forced(), recovered()))
+    page = render_page(write_run(tmp_path, FIRST, survey(), forced(), recovered()))
     contents = re.findall(r'href="#([\w-]+)"', page[page.index("<nav") : page.index("</nav>")])
     assert contents == re.findall(r'<(?:section|footer) id="(\w+)"', page)
     assert set(re.findall(r'href="#([\w-]+)"', page)) <= set(re.findall(r' id="([\w-]+)"', page))

@@ -51,7 +51,17 @@ def test_hosts_and_logins(init: Init, files: dict[str, str]) -> None:
         "e1.example.com": ("e1.example.com", "ops", None, True),
         "e2.example.com": ("e2.example.com", "ops", None, True),
     }
-    assert (inventory.masters, inventory.ansible_inventory) == (None, None)
+    assert (inventory.masters, inventory.ansible_inventory) == ((), None)
+
+
+@pytest.mark.parametrize("codec", ["utf-16", "latin-1"])
+def test_a_source_is_read_rightly_or_refused(init: Init, codec: str) -> None:
+    Path("hosts").write_bytes(f"# Zürich\n{INI}".encode(codec))
+    done = init("--from-ansible", "hosts", "--no-connect")
+    if codec == "utf-16":
+        assert logins(done.inventory)["a"] == ("192.0.2.1", "root", 2201, False)
+    else:
+        assert "hosts cannot be read: line 1 has a byte that is not UTF-8; save the file as UTF-8." in done.output
 
 
 def random_files(chance: random.Random) -> dict[str, str]:

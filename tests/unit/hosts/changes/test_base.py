@@ -8,7 +8,6 @@ from pathlib import Path
 
 import pytest
 
-from requorum import api
 from requorum.hosts.changes.base import ScriptChange
 from requorum.hosts.changes.files import WriteFile
 from requorum.hosts.changes.service import StopEtcd
@@ -100,28 +99,3 @@ def test_identity_depends_only_on_type_and_fields() -> None:
         StopEtcd(name(0)),
     }
     assert one.identity not in {other.identity for other in others}
-
-
-def test_a_site_change_of_an_earlier_release_is_still_a_script(tmp_path: Path) -> None:
-    @dataclass(frozen=True)
-    class Released(api.Change):
-        def describe(self):
-            return "touch"
-
-        def test(self):
-            return f"[ -e {tmp_path}/file ]"
-
-        def act(self):
-            return f"touch {tmp_path}/file"
-
-    assert [Released("h").do(LocalShell()) for _ in range(2)] == [True, False]
-
-
-def test_a_site_change_with_its_own_do_needs_no_script() -> None:
-    class Released(api.Change):
-        def act(self):
-            raise NotImplementedError
-
-        describe = test = do = act
-
-    assert Released("h").longest_seconds == 30

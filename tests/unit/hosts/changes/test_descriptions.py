@@ -15,8 +15,8 @@ from requorum.hosts.changes.files import RemoveFile, RestoreFile
 from requorum.hosts.changes.membership import AddMember, UpdatePeerUrls
 from requorum.hosts.clients.ansible.changes import CopyLocalFile
 from requorum.hosts.clients.openshift.snapshot import SaveSnapshotByOc
-from requorum.hosts.launchers.runtimes.static_pod.changes import ParkManifest, SaveManifest
 from requorum.hosts.procedures.v2.changes import BackUpV2
+from requorum.hosts.runtimes.static_pod.changes import ParkManifest, SaveManifest
 from requorum.run.change import Change, ChangeFailedError
 from tests.unit.builders import name
 from tests.unit.local_shell import LocalShell

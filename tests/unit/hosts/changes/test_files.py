@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import base64
 import hashlib
 import os
 import shlex
@@ -13,11 +12,15 @@ from pathlib import Path
 import pytest
 
 from requorum.etcd.config import env_file
-from requorum.hosts.changes.base import ChangeSequence
+from requorum.hosts.changes.base import ChangeSequence, ClientChange
 from requorum.hosts.changes.data_dir import MoveAside
-from requorum.hosts.changes.files import EditFile, RemoveFile, RemoveUnfinished, RestoreFile, WriteFile
+from requorum.hosts.changes.files import RemoveFile, RemoveUnfinished, RestoreFile, WriteFile
+from requorum.hosts.changes.settings import EditSettings
 from requorum.hosts.facts import marker as markers
+from requorum.remote import script as wire
+from requorum.remote.recording import recorded_command
 from requorum.run.change import ChangeFailedError
+from tests.planted import leaks
 from tests.unit.builders import conf, facts, name, parse_conf, recovery_marker
 from tests.unit.local_shell import LocalShell, stand_in
 
@@ -175,7 +178,7 @@ def test_write_is_described_as_a_diff() -> None:
 def test_secret_next_to_an_edit_is_not_shown() -> None:
     """An etcd.conf that serves as a container's environment may contain a proxy password."""
     old = "HTTPS_PROXY=http://me:hunter2@proxy:3128\nETCD_INITIAL_CLUSTER=a,b\nETCDCTL_USER=root:hunter2\n"
-    shown = EditFile(HOST, env_file.PATH, old.replace("a,b", "a"), old).describe()
+    shown = WriteFile(HOST, env_file.PATH, old.replace("a,b", "a"), old).describe()
     assert "hunter2" not in shown
     assert "-ETCD_INITIAL_CLUSTER=a,b\n+ETCD_INITIAL_CLUSTER=a\n" in shown
 
@@ -318,7 +321,7 @@ def test_interrupted_sequence_resumes(tmp_path: Path, shell: LocalShell, applied
     one, two, three = (tmp_path / name for name in ("one", "two", "three"))
     three.write_text("theirs\n")
     files = [WriteFile(HOST, str(one), "1\n"), WriteFile(HOST, str(two), "2\n")]
-    change = ChangeSequence(HOST, (*files, EditFile(HOST, str(three), "new\n", "old\n")))
+    change = ChangeSequence(HOST, (*files, WriteFile(HOST, str(three), "new\n", "old\n")))
     for part in files[:applied]:
         part.do(shell)
     inodes = [path.stat().st_ino for path in (one, two)[:applied]]
@@ -334,33 +337,38 @@ def test_interrupted_sequence_resumes(tmp_path: Path, shell: LocalShell, applied
     assert change.describe().startswith(f"--- {three}\n")
 
 
-@pytest.mark.parametrize(
-    ("old", "new"),
-    [
-        ("a\nb\nc\n", "a\nc\n"),
-        ("a\nc\n", "a\nb\nc\n"),
-        ("aa", "aaa"),
-        ("aaa", "a"),
-        ("ü\nsecret\n", "ö\nsecret\n"),
-        ("x", "y"),
-    ],
-)
-def test_edit_sends_only_the_changed_part(tmp_path: Path, old: str, new: str) -> None:
+def send(change: ClientChange) -> tuple[str, bytes]:
+    """Return the command line and the input that a host gets."""
+    return wire.wrap(change.script(), mark="mark", seconds=30, sudo=False, stdin=None, locked=False)
+
+
+@pytest.mark.parametrize("kind", [WriteFile, EditSettings])
+@pytest.mark.parametrize("is_in_sequence", [False, True])
+def test_an_operators_file_is_on_no_command_line(tmp_path: Path, kind: type[WriteFile], is_in_sequence: bool) -> None:
     path = tmp_path / "a file"
-    path.write_text(old)
+    path.write_text("old\n")
     path.chmod(0o600)
-    shell = LocalShell()
-    change = EditFile(HOST, str(path), new, old)
-    assert change.do(shell)
-    assert path.read_text() == new
-    assert path.stat().st_mode & 0o7777 == 0o600
-    assert not change.do(shell)
-    assert base64.b64encode(b"secret").decode()[:6] not in shell.asked[0]
+    content = "ü\nplanted-4c1e-secret\n"
+    change = kind(HOST, str(path), content, "old\n")
+    line, sent = send(ChangeSequence(HOST, (change,)) if is_in_sequence else change)
+    assert leaks(line + recorded_command(change.script()), ["planted-4c1e-secret"]) == []
+    subprocess.run(["sh", "-c", line], input=sent, capture_output=True, check=True)
+    assert (path.read_text(), path.stat().st_mode & 0o7777) == (content, 0o600)
+
+
+def test_a_script_that_arrives_in_part_writes_nothing(tmp_path: Path) -> None:
+    path = tmp_path / "file"
+    path.write_text("old\n")
+    line, sent = send(WriteFile(HOST, str(path), "new\n" * 1000, "old\n"))
+    for size in (0, sent.index(b"| base64 -d") - 100, len(sent) - 1):
+        done = subprocess.run(["sh", "-c", line], input=sent[:size], capture_output=True, check=False)
+        assert (done.returncode, b"did not arrive whole" in done.stderr) == (1, True)
+        assert {file.name: file.read_text() for file in tmp_path.iterdir()} == {"file": "old\n"}
 
 
 def test_edit_refuses_a_concurrently_edited_file(tmp_path: Path) -> None:
     path = tmp_path / "file"
     path.write_text("other\n")
     with pytest.raises(ChangeFailedError, match="edited outside Requorum"):
-        EditFile(HOST, str(path), "new\n", "old\n").do(LocalShell())
+        WriteFile(HOST, str(path), "new\n", "old\n").do(LocalShell())
     assert path.read_text() == "other\n"

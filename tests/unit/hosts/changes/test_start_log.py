@@ -7,10 +7,10 @@ from pathlib import Path
 
 import pytest
 
-from requorum.hosts.changes.service import StartEtcd
+from requorum.hosts.changes.service import RunEtcd, StartEtcd
 from requorum.hosts.launchers.containers.pod_profile import KUBEADM, OPENSHIFT
-from requorum.hosts.launchers.runtimes.static_pod.changes import StartPod
-from requorum.hosts.launchers.runtimes.static_pod.kubelet import RunPod
+from requorum.hosts.runtimes.static_pod.changes import StartPod
+from requorum.hosts.runtimes.static_pod.kubelet import RunPod
 from requorum.run.change import Change, ChangeFailedError
 from tests.unit.local_shell import LocalShell, Said, stand_in
 
@@ -48,11 +48,12 @@ sleep() {
 class FakeHost:
     root: Path
     variables: dict[str, str]
+    fake: str = FAKE
 
     def run(self, script: str, *, seconds: float, change: bool = False) -> Said:
         for function in ("find_runtime", "etcd_lives", "serves", "await_port"):
             script = script.replace(f"\n{function}() {{", f"\n_{function}() {{")
-        script = FAKE + script
+        script = self.fake + script
         for path in ("/etc/", "/var/", "/run/"):
             script = script.replace(path, f"{self.root}{path}")
         return LocalShell(self.root / "bin", variables=self.variables).run(f"cd {self.root}\n{script}", seconds=seconds)
@@ -106,3 +107,74 @@ def test_other_errors_do_not_end_the_wait(tmp_path: Path, runtime: str, line: st
 def test_an_etcd_that_exits_without_a_message_ends_the_wait(tmp_path: Path) -> None:
     with pytest.raises(ChangeFailedError, match="Main process exited"):
         start(tmp_path, "service-", "etcd.service: Main process exited, code=killed, status=9/KILL", crashes=3)
+
+
+# Each `sleep` is one second. etcd starts after $delay of them, and nothing has a log but the starter.
+IDLE = """
+unset SECONDS; SECONDS=0
+find_runtime() { kind=${runtime%-*} profile=${runtime##*-} unit=starter.service; }
+etcd_lives() { [ -e up ]; }
+serves() { [ -e up ]; }
+await_port() { true; }
+sleep() { echo $((++SECONDS)) > seconds; [ $SECONDS -lt $delay ] || touch up; }
+"""
+SYNCING = "I0101 00:00:00.000000 7 kubelet.go:1] Starting kubelet main sync loop\n"
+ACCEPTED = 'I0101 00:00:00.000000 7 reconciler.go:1] started for volume "etcd-data" pod="kube-system/etcd-a"\n'
+
+
+def start_after(root: Path, change: Change, runtime: str, state: str, journal: str, delay: int) -> bool:
+    """Start an etcd whose unit has the properties `state` until then, and whose starter logs `journal`."""
+    profile = KUBEADM if runtime.endswith("kubeadm") else OPENSHIFT
+    for name in (profile.parked, "/etc/etcd/etcd.conf"):
+        (root / name[1:]).parent.mkdir(parents=True, exist_ok=True)
+        (root / name[1:]).touch()
+    (root / "journal").write_text(journal)
+    shown = f"if [ -e up ]; then echo ActiveState=active; else printf '%s\\n' {state}; fi"
+    stand_in(root / "bin", "systemctl", f'[ "$1" != show ] || {shown}')
+    stand_in(root / "bin", "journalctl", "cat journal")
+    stand_in(root / "bin", "master-logs", "true")
+    return change.do(FakeHost(root, {"runtime": runtime, "delay": str(delay)}, IDLE))
+
+
+@pytest.mark.parametrize(
+    ("change", "runtime", "journal", "seconds"),
+    [
+        (StartEtcd("a"), "service-", "", 5),
+        (RunEtcd("a"), "container-", "", 5),
+        (STARTS["static-pod-openshift"], "static-pod-openshift", SYNCING, 30),
+        (STARTS["static-pod-kubeadm"], "static-pod-kubeadm", SYNCING, 30),
+    ],
+)
+def test_a_start_that_is_not_attempted_fails_early_with_the_starters_log(
+    tmp_path: Path, change: Change, runtime: str, journal: str, seconds: int
+) -> None:
+    journal += "failed: ConditionPathExists=/srv/ready --password=hunter2\n"
+    with pytest.raises(ChangeFailedError) as caught:
+        start_after(tmp_path, change, runtime, "ActiveState=inactive", journal, 999)
+    assert str(caught.value).splitlines()[:3] == [
+        "exit 1: No start of etcd was seen, and the cause is not known.",
+        "These are the last lines of starter.service, which should start it:",
+        "  failed: ConditionPathExists=/srv/ready --password=[redacted]",
+    ]
+    assert int((tmp_path / "seconds").read_text()) == seconds
+
+
+@pytest.mark.parametrize(
+    ("runtime", "state", "journal"),
+    [
+        ("service-", "ActiveState=activating", ""),
+        ("service-", "ActiveState=inactive Job=12", ""),
+        ("static-pod-kubeadm", "", SYNCING + ACCEPTED),
+        ("static-pod-kubeadm", "", SYNCING + "Started kubelet.service.\n"),
+        ("static-pod-kubeadm", "", ""),
+    ],
+    ids=["ExecStartPre", "slow dependency", "image pull", "slow kubelet", "kubelet without a journal"],
+)
+def test_a_slow_start_is_waited_for(tmp_path: Path, runtime: str, state: str, journal: str) -> None:
+    assert start_after(tmp_path, STARTS[runtime], runtime, state, journal, delay=40)
+
+
+def test_an_empty_log_is_not_quoted(tmp_path: Path) -> None:
+    with pytest.raises(ChangeFailedError, match="the journal has no new lines") as caught:
+        start_after(tmp_path, StartEtcd("a"), "service-", "ActiveState=inactive", "", delay=999)
+    assert "These are the last" not in str(caught.value)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from requorum.hosts.changes.without_member import RunStopCommand
+from requorum.hosts.changes.guard import RunStopCommand
 from tests.unit.local_shell import LocalShell
 
 

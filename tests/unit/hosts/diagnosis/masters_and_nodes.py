@@ -16,7 +16,7 @@ from requorum.hosts.diagnosis.verdict.result import HostDiagnosis
 from requorum.hosts.facts.client_host import ClientHostFacts, ClientMachine, with_clients
 from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.recovery.run import Run
-from requorum.inventory import HostGroup, Inventory, PlainHost, Ssh
+from requorum.inventory import Inventory, PlainHost, Ssh
 from requorum.run.unknown import UnreachableHost
 from tests.unit.builders import emptied, healthy, inventory, leaderless, recovery_marker, survey
 from tests.unit.hosts.clients.flannel.flannel_hosts import text as endpoints
@@ -29,7 +29,7 @@ SILENT = {host: UnreachableHost(host, "no route to host", "is it switched on?") 
 
 def apart(count: int = 3, *, lost: tuple[int, ...] = ()) -> Inventory:
     login = [(host, f"10.0.0.{number}", Ssh()) for host, number in NUMBERS.items()]
-    masters, nodes = HostGroup(tuple(PlainHost(*one) for one in login[:2])), HostGroup((PlainHost(*login[2]),))
+    masters, nodes = tuple(PlainHost(*one) for one in login[:2]), (PlainHost(*login[2]),)
     return replace(inventory(count, lost=lost), masters=masters, nodes=nodes)
 
 

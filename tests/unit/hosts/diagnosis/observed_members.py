@@ -7,7 +7,7 @@ from dataclasses import replace
 from requorum.etcd.config.model import Launch, Setting
 from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.launchers.facts.observed import Launcher, ObservedSource
-from requorum.hosts.launchers.runtimes.data_only.runtime import DataOnlyProgram
+from requorum.hosts.runtimes.data_only.runtime import DataOnlyProgram
 
 DOCKER = Launcher(
     "container",

@@ -9,7 +9,8 @@ from requorum.etcd.storage.backend import Alarm
 from requorum.etcd.storage.data_dir import Crash
 from requorum.etcd.storage.key_loss import KeyLoss, KeySample
 from requorum.etcd.storage.wal.conf_change import ConfChange
-from requorum.hosts.diagnosis.assessment.capabilities import Capabilities, Shortfall
+from requorum.etcd.survival.comparison import Shortfall
+from requorum.hosts.diagnosis.assessment.capabilities import Capabilities
 from requorum.hosts.diagnosis.assessment.selection import select_history
 from requorum.inventory.decisions import with_decisions
 from tests.unit.builders import CLUSTER, THREE, data, healthy, inventory, members, name, node, peer, stopped

@@ -11,12 +11,13 @@ from requorum.audit.journal.file import Journal
 from requorum.hosts.changes.base import ClientChange
 from requorum.hosts.changes.model import HostModel
 from requorum.hosts.changes.service import StartEtcd
+from requorum.hosts.clients.endpoint_list import remove_saved_original
 from requorum.hosts.clients.flannel import operations as flannel_operations
 from requorum.hosts.clients.flannel.facts import SERVED, UNKNOWN, Flannel
 from requorum.hosts.clients.flannel.fixture import FlannelHosts
 from requorum.hosts.clients.openshift import config as master_config
 from requorum.hosts.clients.openshift import operations as master_operations
-from requorum.hosts.clients.openshift.facts import Master
+from requorum.hosts.clients.openshift.facts import Master, master_of
 from requorum.hosts.clients.openshift.fixture import Masters as MastersFixture
 from requorum.hosts.diagnosis.client_hosts import add_client_hosts
 from requorum.hosts.diagnosis.endpoints import host_addresses
@@ -215,9 +216,19 @@ def test_roles(tmp_path: Path) -> None:
     run = run_on(tmp_path, LOST, {M0: with_flannel, M1: SILENT[M1], NODE: a_node(0, 1, 2)})
     assert run.hosts("masters") == (M0,)
     assert run.hosts("flannel") == (M0, NODE)
-    assert run.hosts("beside") == (M0, NODE)
+    assert run.hosts("client hosts") == (M0, NODE)
     assert run.hosts("inventory") == (*names(0, 1, 2), M0, M1, NODE)
-    for role in ("reached", "touched", "others", "joiners", "members", "whole", "signed", "authority", "issued"):
+    for role in (
+        "reached",
+        "affected",
+        "others",
+        "joiners",
+        "members",
+        "final members",
+        "marked",
+        "ca hosts",
+        "has certificate requests",
+    ):
         assert not set(run.hosts(role)) & set(NUMBERS), role
     assert run.unreachable_client_hosts == (M1,)
     assert run.marker.unseen == (M1,)
@@ -267,7 +278,7 @@ def test_master_is_edited_restarted_and_restored_as_on_an_etcd_host() -> None:
     back = simulated(alone, master_operations.set_endpoints(alone, names(0, 1, 2), URLS, KNOWN))
     for component in ("api", "controllers"):
         back = simulated(back, master_operations.restart(back, component))  # type: ignore[arg-type]
-    assert simulated(back, master_operations.remove_original(back, whole=True)) == before
+    assert simulated(back, remove_saved_original(back.name, master_of(back))) == before
     assert simulated(alone, master_operations.roll_back(alone, restarts=False)) == before
 
 

@@ -2,12 +2,8 @@
 
 from __future__ import annotations
 
-import shutil
-from pathlib import Path
-
 import pytest
 
-from requorum.common import bundle
 from requorum.common.decisions import Decisions
 from requorum.etcd.storage.key_digests import KeyDigests
 from requorum.hosts.facts.host import HostFacts
@@ -35,10 +31,7 @@ def test_a_member_of_the_agreeing_majority_is_recommended(wrong: int, monkeypatc
 
 
 @pytest.mark.parametrize("state", ["current empty empty CORRUPT", "current:stopped CORRUPT"])
-def test_only_a_runbook_without_the_steps_refuses(state: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_the_alarm_needs_a_chosen_survivor(state: str) -> None:
     chosen = Decisions(survivor=name(0))
     assert recover(state).codes == ("alarm-corrupt",)
     assert recover(state, chosen).acts
-    shutil.copytree(bundle.ROOT / "runbook", tmp_path / "runbook", ignore=shutil.ignore_patterns("test_corrupt_*"))
-    monkeypatch.setattr(bundle, "ROOT", tmp_path)
-    assert recover(state, chosen).codes == ("survivor-corrupt",)

@@ -4,10 +4,11 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from requorum.api import Verdict, check_same_member_list, check_verdict, do_not_force_advice, loopback_note
+from requorum.api import Verdict
 from requorum.common.problems import Problem
 from requorum.hosts.diagnosis.endpoints import host_addresses
 from requorum.hosts.diagnosis.health import (
+    advise_if_removed,
     check_no_extra_initial_members,
     check_no_missing_initial_members,
     check_not_declared_lost,
@@ -17,6 +18,8 @@ from requorum.hosts.diagnosis.health import (
 )
 from requorum.hosts.diagnosis.verdict.diagnose import diagnose
 from requorum.hosts.diagnosis.verdict.result import HostDiagnosis
+from requorum.hosts.recovery.joins.stale_members import do_not_force_advice
+from requorum.internal import check_same_member_list, check_verdict, loopback_note
 from tests.unit.builders import (
     conf,
     emptied,
@@ -51,11 +54,13 @@ def test_host_that_refuses_login_is_not_said_to_be_down() -> None:
 
 
 def test_host_declared_lost_is_reported_with_both_options() -> None:
-    [problem] = reachability(unreachable(1), lost=True)
+    removed = HostDiagnosis(Verdict.HEALTHY, (), members=names(0, 2), missing=names(1))
+    assert advise_if_removed(name(1), inventory(), replace(removed, verdict=Verdict.DEGRADED)) == ""
+    [problem] = reachability(unreachable(1), lost=True, retirement=advise_if_removed(name(1), inventory(), removed))
     assert "declared lost" in problem.summary
     assert "no route to host" in problem.summary
     assert "pytest runbook/" in problem.remedy
-    assert "remove it from etcd.hosts" in problem.remedy
+    assert f"In {inventory().path.name}, see {name(1)} (line " in problem.remedy
     assert problem.code == "check-host-lost"
 
 

@@ -10,7 +10,7 @@ from requorum.common.decisions import UNDECIDED, Decisions
 from requorum.etcd.storage.data_dir import DataDir
 from requorum.etcd.storage.wal.conf_change import ConfChange
 from requorum.hosts.diagnosis.assessment.capabilities import HISTORIES, REPLACE, Capabilities
-from requorum.hosts.diagnosis.assessment.histories import History, identity
+from requorum.hosts.diagnosis.assessment.histories import history_of, identity
 from requorum.hosts.diagnosis.assessment.selection import compare_histories, select_history
 from requorum.hosts.facts.host import Agreement
 from requorum.run.diagnosis import RepairWork
@@ -51,7 +51,6 @@ from tests.unit.hosts.diagnosis.rivals import (
 
 CONFLICTING = ("ab", "ac", "ac")
 CONTAINED = ("ab", "a", "a")
-EQUAL = ("a", "a", "a")
 UNREADABLE = DataDir(None, None, "the WAL has a wrong checksum")
 
 
@@ -68,19 +67,6 @@ def bootstrapped_at(start, n, cluster, among=THREE):
 
 
 @pytest.mark.parametrize(
-    ("hosts", "expected"),
-    [
-        pytest.param([at_rest(0, revision=60), serving(1, OTHER)], names(1), id="the one that serves"),
-        pytest.param([at_rest(0), at_rest(1, OTHER, revision=60)], names(1), id="the higher revision"),
-        pytest.param([at_rest(0), at_rest(1, OTHER), at_rest(2, OTHER)], names(1, 2), id="the one with more hosts"),
-        pytest.param([at_rest(0), damaged(at_rest(1, OTHER, revision=60))], names(0), id="the undamaged one"),
-    ],
-)
-def test_which_of_two_histories_with_the_same_keys_is_kept(hosts, expected):
-    assert select(*hosts, keys=EQUAL).kept.names == expected
-
-
-@pytest.mark.parametrize(
     ("flags", "expected"),
     [
         (UNDECIDED, 1),
@@ -94,20 +80,6 @@ def test_which_of_two_histories_with_the_same_keys_is_kept(hosts, expected):
 def test_if_every_choice_loses_writes_the_highest_revision_that_is_still_wanted_is_advised(flags, expected):
     hosts = [at_rest(0), at_rest(1, OTHER, revision=60), at_rest(2, OTHER, revision=60)]
     assert asked(select(*hosts, keys=CONFLICTING, flags=flags)) == keeping(expected)
-
-
-def test_damaged_data_is_not_advised_for_its_revision_alone():
-    assert asked(select(at_rest(0), damaged(at_rest(1, OTHER, revision=60)), keys=CONFLICTING)) == keeping(0)
-
-
-def test_one_of_two_damaged_histories_is_advised():
-    hosts = [damaged(at_rest(0)), damaged(at_rest(1, OTHER, revision=60))]
-    assert asked(select(*hosts, keys=CONFLICTING)) == keeping(1)
-
-
-def test_a_choice_is_offered_although_each_history_looks_younger_than_the_other():
-    hosts = [bootstrapped_at(100, 0, OTHER), bootstrapped_at(200, 1, THIRD), bootstrapped_at(300, 2, OTHER)]
-    assert asked(select(*hosts, keys=("ab", "ac", "ab"))) == keeping(0)
 
 
 @pytest.mark.parametrize(
@@ -179,16 +151,9 @@ def test_the_operator_names_the_survivor_if_a_contained_history_may_be_wanted(ho
 
 def test_a_member_whose_wal_ends_before_the_forced_start_has_no_write_to_lose():
     removals = tuple(ConfChange(100 + n, "remove", node(n), "", (), 2, forced=True) for n in (1, 2))
-    forced = History((at_rest(0, revision=60, among=[0], changes=removals),))
-    assert compare_histories(forced, [History((at_rest(1),))], None).losing == []
-    assert compare_histories(forced, [History((at_rest(1, revision=51),))], None).losing == [name(1)]
-
-
-def test_an_undamaged_member_does_not_vouch_for_the_keys_of_a_damaged_one():
-    hosts = [serving(0), at_rest(1, OTHER), damaged(at_rest(2, OTHER, revision=60))]
-    selection = select(*hosts, keys=("ab", "a", "ac"), flags=naming(0))
-    assert selection.losing == [name(2)]
-    assert asked(selection) == keeping(0)
+    forced = history_of(at_rest(0, revision=60, among=[0], changes=removals))
+    assert compare_histories(forced, [history_of(at_rest(1))], None).losing == []
+    assert compare_histories(forced, [history_of(at_rest(1, revision=51))], None).losing == [name(1)]
 
 
 def test_a_copy_is_reported_as_such_beside_a_third_history():

@@ -8,8 +8,9 @@ import pytest
 
 from requorum.common.decisions import UNDECIDED, Decisions
 from requorum.etcd.storage.wal.conf_change import ConfChange
-from requorum.hosts.diagnosis.assessment.capabilities import Capabilities, Shortfall
-from requorum.hosts.diagnosis.assessment.histories import History
+from requorum.etcd.survival.comparison import Shortfall
+from requorum.hosts.diagnosis.assessment.capabilities import Capabilities
+from requorum.hosts.diagnosis.assessment.histories import history_of
 from requorum.hosts.diagnosis.assessment.selection import Selection, compare_histories, select_history
 from tests.unit.builders import data, name, names, node, process, stopped, unit
 from tests.unit.hosts.diagnosis.choices import keeping
@@ -83,8 +84,8 @@ FORCED_REMOVAL = ConfChange(90, "remove", node(4), "", (), 2, forced=True)
     ],
 )
 def test_one_host_shows_the_origin_of_its_history(first, origin):
-    other = History((first, at_rest(2, OTHER)))
-    assert rows(compare_histories(History((at_rest(0),)), [other], None))[1][2] == origin
+    other = history_of(first, at_rest(2, OTHER))
+    assert rows(compare_histories(history_of(at_rest(0)), [other], None))[1][2] == origin
 
 
 def test_a_copy_is_shown_as_copied():
@@ -212,7 +213,7 @@ def test_the_loss_of_contained_histories(others, flags, expected):
 
 def test_data_that_is_no_longer_compared_is_not_called_contained_or_empty():
     """A resumed run forgets `--accept-loss` if the data on any host has grown, but the loss remains."""
-    selection = Selection(History((at_rest(0),)), settled=(at_rest(1, OTHER),))
+    selection = Selection(history_of(at_rest(0)), settled=(at_rest(1, OTHER),))
     assert selection.describe_loss(given(keeping(0))) == ACCEPTED.format(name(1))
     assert selection.describe_loss(given()) == f"The data on {name(1)} is discarded. It stays in the backups."
 

@@ -8,14 +8,13 @@ from pathlib import Path
 
 import pytest
 
-from requorum.common import bundle
 from requorum.etcd.config.model import Setting
 from requorum.hosts.diagnosis.addresses import new_settings
+from requorum.hosts.diagnosis.advice import advise_edit
 from requorum.hosts.diagnosis.health import check_no_extra_initial_members, check_no_missing_initial_members
 from requorum.hosts.diagnosis.manual_edits import unchanged_settings_tasks
 from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.facts.member_process import is_other_etcd
-from requorum.hosts.launchers.advice import advise_edit
 from requorum.hosts.launchers.facts.observed import RECORD, Launcher
 from tests.unit.builders import emptied, healthy, leaderless, members, name, names, peer, process, stopped
 from tests.unit.hosts.diagnosis import moved_members as addresses
@@ -40,15 +39,6 @@ def test_an_ordinary_recovery_needs_no_edit(examine: Examine) -> None:
     run = examine(*map(observed, (leaderless(0), emptied(1), emptied(2))))
     assert run.acts, codes(run)
     assert run.current_diagnosis.joiners == names(1, 2)
-
-
-def test_an_earlier_runbook_changes_nothing(examine: Examine, monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
-    (tmp_path / "runbook").mkdir()
-    (tmp_path / "runbook/test_4_force.py").write_text("def test_force(): ...")
-    monkeypatch.setattr(bundle, "ROOT", tmp_path)
-    assert examine(leaderless(0), emptied(1), emptied(2)).acts
-    for mode in ("plan", "abort"):
-        assert codes(examine(leaderless(0), emptied(1), observed(emptied(2)), mode=mode)) == ["runbook-outdated"]
 
 
 @pytest.mark.parametrize("flagged", [healthy(2), stopped(2), emptied(2)], ids=["serving", "stopped", "emptied"])

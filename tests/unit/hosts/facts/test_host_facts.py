@@ -21,7 +21,7 @@ from requorum.hosts.facts.pki import certificates
 from requorum.hosts.facts.state import api as members
 from requorum.hosts.launchers.facts import process
 from requorum.hosts.launchers.facts.service import FENCE, Unit
-from requorum.hosts.launchers.runtimes.registry import parse_unit
+from requorum.hosts.runtimes.registry import parse_unit
 from tests.unit.builders import parse_conf
 
 RECORDED = Path(__file__).parent / "recorded"

@@ -28,6 +28,7 @@ from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.operations.backup import BackupPaths, copy_of
 from requorum.hosts.procedures.abort.rules import rollback_actions
 from requorum.hosts.recovery.fixtures.baseline import HostBaseline
+from requorum.remote.script import UNLISTED
 from requorum.run.change import Change, ChangeFailedError
 from tests.unit.builders import emptied, healthy, leaderless, machine, name, peer, recovery_marker, stopped
 from tests.unit.hosts.diagnosis.preflight.sized_members import GIB, of_size
@@ -143,12 +144,12 @@ def test_the_plan_shows_both_edits_and_no_secret(host: Machine) -> None:
     assert SECRET not in shown
 
 
-def test_a_secret_between_two_edits_is_not_sent(tmp_path: Path) -> None:
+def test_an_edit_of_a_file_with_a_secret_stays_off_the_command_line(tmp_path: Path) -> None:
     path, shell = tmp_path / "etcd.service", LocalShell()
     path.write_text(old := f"--a one --token {SECRET} --b two\n")
     assert EditSettings(name(0), str(path), new := f"--a 1 --token {SECRET} --b 2\n", before=old).do(shell)
     assert path.read_text() == new
-    assert [part.split()[0] for part in shell.asked[0].split("printf %s ")[1:]] == ["'MQ=='", "'Mg=='"]  # 1 and 2
+    assert [UNLISTED in script for script in shell.asked] == [True]
 
 
 def test_a_run_that_was_killed_before_the_reload_is_completed(host: Machine) -> None:

@@ -12,7 +12,7 @@ from requorum.audit.journal.file import Journal
 from requorum.audit.journal.records import VerdictGiven
 from requorum.common.decisions import UNDECIDED, Decisions
 from requorum.common.problems import Problem
-from requorum.hosts.diagnosis.assessment.capabilities import Shortfall
+from requorum.etcd.survival.comparison import Shortfall
 from requorum.hosts.diagnosis.hazards.deleted_data import processes_to_save
 from requorum.hosts.diagnosis.keep_stopped import is_fenceable, stale_member_problems
 from requorum.hosts.diagnosis.remembered import recall_decisions
@@ -43,7 +43,7 @@ from tests.unit.builders import (
 from tests.unit.hosts.diagnosis.hazards.deleted_files import DELETED, gone, with_open_files
 from tests.unit.hosts.diagnosis.messages import with_starts
 from tests.unit.hosts.diagnosis.observed_members import DOCKER
-from tests.unit.hosts.launchers.runtimes.data_only_hosts import in_container
+from tests.unit.hosts.runtimes.data_only_hosts import in_container
 
 FENCE = Decisions(fence=True)
 

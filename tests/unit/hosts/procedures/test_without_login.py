@@ -71,11 +71,6 @@ def test_anything_else_needs_one(examine, hosts):
     assert {problem.code for problem in examine(hosts).problems} == {"auth-enabled"}
 
 
-def test_an_earlier_runbook_needs_one(examine, monkeypatch):
-    monkeypatch.setattr("requorum.common.bundle.has_steps", lambda file: file != "test_without_login.py")
-    assert not examine([denying(0), denying(1), stopped(2)]).may_continue
-
-
 def test_an_interrupted_start_is_resumed_after_its_election(examine):
     hosts = survey(*(denying(n, marker=replace(STARTING, term=1)) for n in range(3)))
     assert examine(drop_finished_markers(hosts).values()).acts

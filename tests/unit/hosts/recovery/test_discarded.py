@@ -23,6 +23,7 @@ from requorum.hosts.operations.etcd import move_member_aside
 from requorum.hosts.recovery.discarded.hosts import HostData
 from requorum.hosts.recovery.discarded.rules import find_discarding_hosts
 from requorum.hosts.recovery.run import Run
+from requorum.inventory.model import Backup
 from requorum.offline.backups.key_store import SnapshotStore
 from requorum.offline.backups.snapshot_file import read_file
 from requorum.offline.salvage.compaction import write_compacted
@@ -31,6 +32,7 @@ from requorum.offline.salvage.rescue.bolt_writer import write_database
 from requorum.remote.probes.disk import Room
 from requorum.run import discarded as listing
 from requorum.run.choices import describe_choice
+from requorum.run.copies import settle_copies
 from requorum.run.diagnosis import RepairWork
 from requorum.run.discarded import KEYS_IN_REPORT, list_discarded
 from requorum.run.snapshots.search import search_runs
@@ -84,6 +86,7 @@ def run(tmp_path: Path) -> Run:
     folder.mkdir()
     begun = Run("recovery", inventory(accept_loss=True), folder, "r1", "ada@desk", 1, ())
     begun.begin()
+    begun.create_backup_folder()
     return begun
 
 
@@ -109,6 +112,29 @@ def test_the_file_and_the_report_have_the_names_and_only_the_command_shows_value
     assert "/only&lt;b&gt;" in page
     assert "hunter" not in listed + page + run.journal.path.read_text()
     assert b"/changed\nhunter2\n" in paste(record.command)
+
+
+def test_the_command_works_before_the_encryption_after_its_failure_and_after_it(tmp_path: Path) -> None:
+    identity = pytest.importorskip("pyrage").x25519.Identity.generate()
+    key = tmp_path / "key"
+    key.write_text(f"{identity}\n")
+    backup = Backup(to=tmp_path / "nas", encrypt_to=(str(identity.to_public()),))
+    folder = tmp_path / "reports/r1"
+    folder.mkdir(parents=True)
+    run = Run("recovery", replace(inventory(accept_loss=True), backup=backup), folder, "r1", "ada@desk", 1, ())
+    run.begin()
+    run.place_copies(0)
+    run.create_backup_folder()
+    [record] = discard(run, a=OLD)
+    command = record.command.replace("KEY_FILE", shlex.quote(str(key)))
+    assert b"/changed\nhunter2\n" in paste(command)
+
+    mistyped = replace(run.inventory, backup=replace(backup, encrypt_to=("age1wrong",)))
+    assert "are NOT encrypted" in settle_copies(folder, mistyped, is_finished=True)
+    assert b"/changed\nhunter2\n" in paste(command)
+
+    assert "are encrypted" in settle_copies(folder, run.inventory, is_finished=True)
+    assert b"/changed\nhunter2\n" in paste(command)
 
 
 def test_only_the_file_has_all_of_a_long_list(run: Run) -> None:
@@ -139,7 +165,6 @@ def test_the_last_write_in_a_separate_wal_is_listed_and_can_be_read(run: Run, tm
     wal.entry(2, 2, text_field(4, text_field(1, b"/last") + text_field(2, b"hunter4")) + text_field(100, field(1, 7)))
     wal.state(2, commit=1)
     (tmp_path / FIRST).write_bytes(wal.content + bytes(4096))
-    run.backup_folder.mkdir()
     for label, file, name in (
         ("a-wal", tmp_path / FIRST, FIRST),
         ("a-data", database(tmp_path / "old", {}), "member/snap/db"),

@@ -13,15 +13,15 @@ from requorum.hosts.facts.marker import Baseline
 from requorum.hosts.launchers.containers.manifest import SAVED_MANIFEST
 from requorum.hosts.launchers.containers.pod import Pod
 from requorum.hosts.launchers.facts.runtime import PARKED
-from requorum.hosts.launchers.runtimes.static_pod.changes import AwaitPod
-from requorum.hosts.launchers.runtimes.static_pod.probe import (
+from requorum.hosts.operations.etcd import stop
+from requorum.hosts.procedures.abort.rules import plan_rollback
+from requorum.hosts.runtimes.static_pod.changes import AwaitPod
+from requorum.hosts.runtimes.static_pod.probe import (
     remove_probe_while_running,
     restore_probe,
     restore_probe_while_parked,
     stop_to_restore_probe,
 )
-from requorum.hosts.operations.etcd import stop
-from requorum.hosts.procedures.abort.rules import plan_rollback
 from requorum.plugin.output.confirm import confirmation_text
 from requorum.plugin.output.layout import flatten
 from requorum.run.unknown import UnreachableHost
@@ -73,9 +73,9 @@ def test_hosts_whose_probe_is_removed(
 ) -> None:
     run = run_on(tmp_path, *hosts, lost=lost)
     assert run.current_diagnosis.verdict is verdict
-    assert run.hosts("probed") == tuple(name(n) for n in probed)
+    assert run.hosts("probed members") == tuple(name(n) for n in probed)
     # They get a recovery marker, so that this run, another run or an abort restores the probe.
-    assert {name(n) for n in probed} <= set(run.hosts("touched")) & set(run.hosts("whole pods"))
+    assert {name(n) for n in probed} <= set(run.hosts("affected")) & set(run.hosts("final pods"))
 
 
 FOUND = Baseline(etcd="active", enabled="enabled", fenced=False, data=True, written=True, conf="")
@@ -101,8 +101,8 @@ def test_hosts_whose_pod_must_keep_running_during_the_backup(
 ) -> None:
     """Only the survivor. Emptied hosts are fenced first, as they could bootstrap a cluster while it restarts."""
     run = run_on(tmp_path, *hosts)
-    assert run.hosts("killed") == tuple(name(n) for n in killed)
-    assert run.hosts("bare") == tuple(name(n) for n in bare)
+    assert run.hosts("probed survivor") == tuple(name(n) for n in killed)
+    assert run.hosts("emptied") == tuple(name(n) for n in bare)
 
 
 def test_resumed_run_restores_every_probe(tmp_path: Path) -> None:
@@ -112,13 +112,13 @@ def test_resumed_run_restores_every_probe(tmp_path: Path) -> None:
         GONE,
     ]
     run = run_on(tmp_path, *hosts)
-    assert {name(0), name(1)} <= set(run.hosts("whole pods"))
+    assert {name(0), name(1)} <= set(run.hosts("final pods"))
 
 
 def test_restart_after_a_removed_probe_is_awaited_before_the_next_edit(tmp_path: Path) -> None:
     """A run killed after the edit has not seen the restart. The edit is neither repeated nor announced."""
     run = run_on(tmp_path, answering(0, BARE), answering(1), GONE)
-    assert run.hosts("probed") == (name(0), name(1))
+    assert run.hosts("probed members") == (name(0), name(1))
     here = run.reached[name(0)]
     assert remove_probe_while_running(here) == [
         AwaitPod(name(0), here.processes[0].pid, here.processes[0].started, may_stay=True)

@@ -12,8 +12,8 @@ from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.launchers.facts.runtime import TOOLS
 from requorum.hosts.recovery import trials
 from tests.unit.builders import facts, machine
-from tests.unit.hosts.launchers.runtimes.hardened_host import HARDENED
-from tests.unit.hosts.launchers.runtimes.versioned_images import CONTAINER_HOST
+from tests.unit.hosts.runtimes.hardened_host import HARDENED
+from tests.unit.hosts.runtimes.versioned_images import CONTAINER_HOST
 from tests.unit.local_shell import LocalShell, stand_in
 
 pytestmark = [

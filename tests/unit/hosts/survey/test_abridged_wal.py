@@ -30,7 +30,7 @@ def assert_as_if_complete(member, abridged):
     """Only the search for Kubernetes's keys knows that it has not seen every write."""
     wal_cache._copies.clear()
     complete = member.read(replace(abridged.db, size=DB.size))
-    assert abridged == replace(complete, db=abridged.db, has_older_writes=abridged.has_older_writes)
+    assert abridged == replace(complete, db=abridged.db)
 
 
 @pytest.fixture
@@ -46,7 +46,7 @@ def test_only_samples_and_unapplied_entries_are_sent(member):
     abridged = member.read(db)
     sent = member.transferred
     assert_as_if_complete(member, abridged)
-    assert (abridged.error, abridged.unapplied_writes, abridged.has_older_writes) == ("", 3, True)
+    assert (abridged.error, abridged.unapplied_writes) == ("", 3)
     assert sent < member.transferred / 4
 
 

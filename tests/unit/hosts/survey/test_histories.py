@@ -77,4 +77,5 @@ def test_a_kubeadm_member_is_read_without_its_changing_database(monkeypatch: pyt
     assert found.api.status is not None
     assert found.live_data.revision == found.api.status.revision
     assert [member.id for member in found.live_data.members] == [member.id for member in found.members]
-    assert read_hosts(FIRST, *(kubeadm(healthy(n)) for n in range(3))) == []
+    # Emptied nodes may have rejoined by themselves. Only a WAL that still has its first segment can show that.
+    assert len(read_hosts(FIRST, *(kubeadm(healthy(n)) for n in range(3)))) == 3

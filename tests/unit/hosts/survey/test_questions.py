@@ -12,9 +12,9 @@ from requorum.cli.init.questions import as_refusal
 from requorum.common import invocation
 from requorum.common.request import Request
 from requorum.hosts.facts.without_member import EmptiedHost
-from requorum.hosts.launchers.discovery.discover import Hints
 from requorum.hosts.launchers.facts.discovery_errors import UnknownSettings, unknown_launcher, unreadable_file
 from requorum.hosts.survey import surveyor as surveying
+from requorum.hosts.survey.discovery.discover import Hints
 from requorum.hosts.survey.questions import Questions, collect_questions
 from requorum.hosts.survey.surveyor import Attempt, Surveyor
 from requorum.inventory import InventoryError, load

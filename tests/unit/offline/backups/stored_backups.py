@@ -10,7 +10,7 @@ from pathlib import Path, PurePosixPath
 
 from requorum.hosts.diagnosis.verdict.diagnose import diagnose
 from requorum.hosts.diagnosis.verdict.result import HostDiagnosis
-from requorum.hosts.procedures.restore.suggestions import suggest_snapshots
+from requorum.hosts.procedures.restore.remedies import suggest_snapshots
 from requorum.inventory import Backup as Settings
 from requorum.inventory import Inventory
 from requorum.offline.backups.format import Backup, Manifest, SavedFile
@@ -21,12 +21,16 @@ from tests.unit.builders import emptied, survey
 from tests.unit.local_shell import LocalShell
 
 
-def saved(parent: Path, hours: float, cluster: str = "prod", hosts: str = "ab", **fields: object) -> Backup:
+def saved(
+    parent: Path, hours: float, cluster: str = "prod", hosts: str = "ab", snapshot: bytes = b"", **fields: object
+) -> Backup:
     """Publish a backup that is `hours` old. By default, it continues the history of the earlier ones."""
     part = parent / "new.part"
     part.mkdir(parents=True)
     for name in ("snapshot.db", *(f"{host}-config.tar.gz" for host in hosts)):
         (part / name).write_text(name)
+    if snapshot:
+        (part / "snapshot.db").write_bytes(snapshot)
     taken_at = datetime.now(timezone.utc).replace(microsecond=0) - timedelta(hours=hours)
     files = {path.name: SavedFile.of(path) for path in part.iterdir()}
     manifest = Manifest(cluster, "c1", taken_at, "a", "3.5.16", 100, 7, files, continues_since="20200101T000000Z")

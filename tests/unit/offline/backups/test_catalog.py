@@ -11,7 +11,7 @@ import pytest
 from requorum.common.problems import Problem
 from requorum.hosts.diagnosis.restores import RestorePlan
 from requorum.hosts.diagnosis.verdict.diagnose import diagnose
-from requorum.hosts.procedures.restore.suggestions import suggest_snapshots
+from requorum.hosts.procedures.restore.remedies import suggest_snapshots
 from requorum.inventory import Backup as Settings
 from requorum.inventory import load
 from requorum.offline.backups.catalog import Pruned, prune
@@ -179,4 +179,4 @@ def test_a_restore_is_recommended_unless_a_salvage_has_a_command(tmp_path: Path,
     found = found.refused([Problem("example", "", "A disk has failed.", "Run:\n  dmesg")])
     found = found.with_plan(RestorePlan(has_salvage_command=has_salvage_command))
     advice = "\n".join(suggest_snapshots(found, given, [], tmp_path / "runs").advice)
-    assert ("If you have one elsewhere" in advice) != has_salvage_command
+    assert ("If you have a snapshot elsewhere" in advice) != has_salvage_command

@@ -20,6 +20,7 @@ from requorum.common import invocation
 from requorum.common.parsing.identity import parse_identity_paths
 from requorum.common.parsing.location import S3Url
 from requorum.common.request import Request
+from requorum.hosts.changes.backup import CopyConfiguration
 from requorum.hosts.launchers.containers.pod_profile import KUBEADM
 from requorum.hosts.procedures.restore.configuration import write_for_host
 from requorum.inventory.problem import quoted
@@ -30,6 +31,7 @@ from requorum.run.snapshots import search
 from requorum.run.snapshots.source import Outcome, SnapshotSource
 from tests import needs
 from tests.encrypted_backups import compress, encrypt, encrypt_backup, new_key
+from tests.unit.local_shell import LocalShell
 from tests.unit.offline.backups.stored_backups import inventory
 from tests.unit.run.snapshots.snapshot_files import GOOD, TAKEN, WIDE, backup, flipped, write
 
@@ -159,6 +161,18 @@ def test_the_decrypted_size_is_limited(recipient: str, tmp_path: Path, monkeypat
     assert "larger than the limit" in read(file, tmp_path / "key")[1][0].summary
 
 
+def test_a_key_file_from_windows_decrypts_or_names_its_fault(recipient: str, tmp_path: Path) -> None:
+    key = tmp_path / "key"
+    text = f"# Zürich\n{key.read_text()}"
+    key.write_text(text, encoding="utf-16", newline="\r\n")
+    plain = io.BytesIO()
+    encryption.decrypt(io.BytesIO(encrypt(b"short", recipient)), plain.write, encryption.load_identities([key]))
+    assert plain.getvalue() == b"short"
+    key.write_text(text, encoding="latin-1")
+    with pytest.raises(encryption.IdentityError, match="line 1 has a byte that is not UTF-8; save the file as UTF-8"):
+        encryption.load_identities([key])
+
+
 def test_a_full_disk_is_not_reported_as_damage(recipient: str, tmp_path: Path) -> None:
     identities = encryption.load_identities([tmp_path / "key"])
     with open("/dev/full", "wb", buffering=0) as full, pytest.raises(OSError, match="No space"):
@@ -211,8 +225,30 @@ def test_extract_calls_anything_but_a_backup_wrong_input(tmp_path: Path, capsys,
 def test_a_configuration_returns_to_its_paths_and_starts_no_pod(tmp_path: Path) -> None:
     for name in ("SHA256SUMS", "ca/ca.key", "other-files/etc/default/etcd", f"other-files{KUBEADM.manifest}"):
         write(tmp_path / "copy" / name, b"content").chmod(0o640)
+    for directory in (tmp_path / "copy").glob("**/"):
+        directory.chmod(0o755)
     subprocess.run(["tar", "-C", tmp_path / "copy", "-czf", tmp_path / "a.tar.gz", "."], check=True)
     write_for_host(tmp_path / "a.tar.gz", output := io.BytesIO())
     with tarfile.open(fileobj=io.BytesIO(output.getvalue())) as tar:
         assert set(tar.getnames()) == {"etc/etcd/ca", "etc/etcd/ca/ca.key", "etc/default/etcd", KUBEADM.aside[1:]}
         assert {(one.mode, tar.extractfile(one).read()) for one in tar if one.isfile()} == {(0o640, b"content")}
+
+
+def test_a_directory_that_protects_keys_keeps_its_mode(tmp_path: Path) -> None:
+    """Both keys are readable by all. Only their directories keep other users out."""
+    modes = {"etcd": 0o750, "pki": 0o710, "pki/etcd": 0o755}
+    write(tmp_path / "etcd/peer.key", b"key").chmod(0o644)
+    key = write(tmp_path / "pki/etcd/server.key", b"key")
+    key.chmod(0o644)
+    for name, mode in modes.items():
+        (tmp_path / name).chmod(mode)
+    copy = CopyConfiguration("h", str(tmp_path / "etcd"), str(tmp_path / "copy"), optional=(str(key),))
+    LocalShell().run(f"umask 022\n{copy.script()}")
+    subprocess.run(["tar", "-C", tmp_path / "copy", "-czf", tmp_path / "a.tar.gz", "."], check=True)
+    write_for_host(tmp_path / "a.tar.gz", output := io.BytesIO())
+
+    (tmp_path / "root").mkdir()
+    subprocess.run(["tar", "-C", tmp_path / "root", "-xpf", "-"], input=output.getvalue(), umask=0o022, check=True)
+    unpacked = tmp_path / "root" / tmp_path.relative_to("/")
+    assert {name: (unpacked / name).stat().st_mode & 0o7777 for name in modes} == modes
+    assert (unpacked / "pki/etcd/server.key").read_bytes() == b"key"

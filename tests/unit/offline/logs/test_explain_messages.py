@@ -44,6 +44,7 @@ member-emptied {"level":"fatal","msg":"discovery failed","error":"member 8e9e05c
 address-changed time="2021-03-23T15:49:28Z" level=info msg="this server is a not a member of the etcd cluster."
 certificate-expired Err: "transport: authentication handshake failed:\nx509: certificate has expired or is not yet valid"
 certificate-absent {"msg":"rejected connection on peer endpoint","error":"tls: client didn't provide a certificate"}
+certificate-setting {"msg":"listener failed","error":"tls: found a certificate rather than a key in the PEM for the private key"}
 certificate-wrong {"msg":"rejected connection","error":"tls: \"192.0.2.1\" does not match any of DNSNames [\"a\"]"}
 settings-wrong {"level":"fatal","msg":"discovery failed","error":"couldn\u0027t find local name \"a\""}
 slow W | etcdserver: read-only range request "key:\"/a\" " with result "size:5" took too long (1.2s) to execute
@@ -474,3 +475,17 @@ def test_json(words: list[str], code: int, outcome: str, names: list[str]) -> No
 def test_a_late_read_index_is_not_about_a_learner() -> None:
     line = b"ignored out-of-date read index response; local node read indexes queueing up and waiting to be in sync with leader"
     assert "learner-behind" not in current_names(line)
+
+
+def test_a_line_from_a_web_page_is_recognized() -> None:
+    line = "etcdserver: mvcc: database space exceeded"
+    (pasted,) = scan([line.replace(" ", "\xa0").encode()])
+    assert pasted.situation == scan([line.encode()])[0].situation
+
+
+@pytest.mark.parametrize("line_end", [b"\n", b"\r\n", b"\r"])
+def test_any_line_end_separates_the_messages(line_end: bytes) -> None:
+    messages = [b"etcdserver: mvcc: database space exceeded", b"panic: page 1938 already freed"]
+    findings = scan([line_end.join(messages) + line_end])
+    assert {finding.situation.name for finding in findings} == {"quota-full", "database-damaged"}
+    assert findings == scan([b"\n".join(messages)])

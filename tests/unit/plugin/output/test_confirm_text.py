@@ -21,7 +21,7 @@ from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.facts.marker import Baseline
 from requorum.hosts.procedures import inspection
 from requorum.hosts.recovery.run import Run
-from requorum.inventory import HostGroup, Inventory, PlainHost
+from requorum.inventory import Inventory, PlainHost
 from requorum.plugin.output import confirm
 from requorum.plugin.output.confirm import NotConfirmedError, confirmation_text, resurvey_if_stale
 from requorum.plugin.output.layout import flatten
@@ -265,5 +265,5 @@ def test_masters_are_listed_only_if_they_need_a_change(
     both = [facts(n, api=healthy_api(n, listed), marker=recovery_marker()) for n in range(3)]
     hosts = [with_clients(one, Master(config, pending_restarts=pending_restarts)) for one in both]
     chosen = inventory()
-    chosen = replace(chosen, masters=HostGroup(tuple(PlainHost(h.name, h.address, h.ssh) for h in chosen.etcd.hosts)))
+    chosen = replace(chosen, masters=tuple(PlainHost(h.name, h.address, h.ssh) for h in chosen.etcd.hosts))
     assert ("Masters:" in confirmation(tmp_path, *hosts, chosen=chosen)) == is_listed

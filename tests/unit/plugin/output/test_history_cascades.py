@@ -78,8 +78,8 @@ def test_an_owned_namespace_and_what_it_owns_are_included() -> None:
     assert options(found["undelete_command"], "--undelete-namespace") == {"shop"}
 
 
-@pytest.mark.parametrize(("namespaces", "named"), [(1, 0), (20, 20), (300, 0)])
-def test_a_large_cascade_has_a_short_command_and_names_what_else_it_matches(namespaces: int, named: int) -> None:
+@pytest.mark.parametrize(("namespaces", "named"), [(1, 0), (20, 19), (300, 0)])
+def test_a_large_cascade_has_a_short_command_that_matches_nothing_else(namespaces: int, named: int) -> None:
     owner, other = "x.io/tenants/a", "secrets/n0/s1-other"
     owned = [f"{kind}/n{at % namespaces}/s{at}" for kind in ("secrets", "configmaps") for at in range(300)]
     script = Script({owner: "", other: "", **dict.fromkeys(owned, owner)}).delete(owner, *owned).idle().delete(other)
@@ -87,8 +87,9 @@ def test_a_large_cascade_has_a_short_command_and_names_what_else_it_matches(name
     prefixes, chosen = tuple(options(command)), options(command, "--undelete-namespace")
     assert len(command) < 1100
     assert len(chosen) == named
-    assert all(one.startswith(prefixes) or one.split("/")[1] in chosen for one in (owner, *owned))
-    assert f'deleted separately: "/registry/{other}"' in script.text()
+    exact = options(command, "--undelete-key")
+    matched = {key for key in script.owners if key.startswith(prefixes) or key in exact or key.split("/")[1] in chosen}
+    assert matched == {owner, *owned}
 
 
 def test_encrypted_keys_of_the_same_time_and_namespace_are_named() -> None:

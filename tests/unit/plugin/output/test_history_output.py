@@ -11,9 +11,10 @@ from requorum import cli
 from requorum.common import invocation
 from requorum.common.request import Request
 from requorum.etcd.storage.timeline import Termination
+from requorum.offline.salvage.advice import RECOVERY
 from requorum.offline.salvage.bases import Base
 from requorum.offline.salvage.findings import offer
-from requorum.plugin.output.history import describe_history
+from requorum.plugin.output.history import describe_history, history_fields
 from tests.unit.etcd.request_writer import deletion, grant, put, revoke
 from tests.unit.plugin.output.reaches import reach
 
@@ -52,6 +53,38 @@ def test_an_undelete_is_offered_if_it_can_be_typed(key: bytes, option: str) -> N
     terminating = put(key, b'{"metadata": {"deletionTimestamp": "now"}}')
     text = describe_history([reach(put(key), *[terminating] * (b"shop" in key), deletion(key))], b"", 10)
     assert f"prod.yaml {option} --from-revision 2" in text if option else "undelete" not in text
+
+
+USERS = [put(b"/t/" + name) for name in (b"u1", b"u12", b"u2", b"v")]
+PAUSE = [put(b"other")] * 30
+
+
+@pytest.mark.parametrize(
+    ("deletions", "options"),
+    [
+        ([deletion(b"/t/u1"), *PAUSE, deletion(b"/t/u12")], "--undelete-key /t/u1"),
+        ([deletion(b"/t/u1")], "--undelete-key /t/u1"),
+        (
+            [deletion(b"/t/u1"), deletion(b"/t/u2"), *PAUSE, deletion(b"/t/u12")],
+            "--undelete /t/u2 --undelete-key /t/u1",
+        ),
+        ([deletion(b"/t/u12", b"/t/w"), deletion(b"/t/u1")], "--undelete /t/u12 --undelete /t/u2 --undelete /t/v"),
+        ([deletion(b"/t/", b"/t0"), put(b"/t/v"), deletion(b"/t/v")], "--undelete /t/u"),
+        ([deletion(b"/t/", b"/t0"), put(b"/t/new"), deletion(b"/t/new")], "--undelete /t/"),
+        ([deletion(b"/t/v"), put(b"/t/v"), deletion(b"/t/v")], ""),
+    ],
+    ids=["revoked later", "may be revoked", "burst", "range", "deleted again", "newer key", "nothing left"],
+)
+def test_the_command_undoes_one_deletion_alone(deletions: list[bytes], options: str) -> None:
+    listed = history_fields([reach(*USERS, *deletions)], b"", 10, None, RECOVERY)["deletions"]
+    [command] = [entry["undelete_command"] for entry in listed if entry["first"] == 6]
+    assert command == (options and f"requorum recover -i prod.yaml {options} --from-revision 5")
+
+
+def test_a_key_that_cannot_be_typed_is_not_widened_to_another_deletion() -> None:
+    requests = [put(b"a\0"), put(b"ab"), deletion(b"a\0"), *PAUSE, deletion(b"ab")]
+    listed = history_fields([reach(*requests)], b"", 10, None, RECOVERY)["deletions"]
+    assert [bool(entry["undelete_command"]) for entry in listed] == [True, False]
 
 
 def test_a_key_cannot_forge_a_line_or_control_the_terminal() -> None:

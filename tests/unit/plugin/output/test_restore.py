@@ -6,6 +6,7 @@ import json
 import re
 import time
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -24,8 +25,9 @@ from requorum.plugin.output import confirm, terminal
 from requorum.plugin.output.confirm import NotConfirmedError, confirmation_text, resurvey_if_stale
 from requorum.plugin.output.layout import flatten
 from requorum.plugin.output.survey import describe_survey
-from requorum.plugin.plans.basis import placeholders_of
+from requorum.plugin.plans.approval import placeholders_of
 from requorum.plugin.plans.differences import at_start, on_resume
+from requorum.run.loss import Loss
 from tests.unit.builders import emptied, inventory, name, unreachable
 from tests.unit.plugin.output.restoring_run import HEALTHY, SNAPSHOT, restoring, with_snapshot
 
@@ -35,8 +37,8 @@ def test_the_confirmation_describes_the_snapshot_and_the_new_cluster(tmp_path: P
     assert "Snapshot: /b/snapshot.db Revision 7, 1,200 keys. SHA-256 abababababab." in text
     assert "UTC, 3 days ago." in text
     assert "a new token and new IDs" in text
-    assert "will not be bumped" in text
-    assert "Afterwards, restart every client" in text
+    assert "The revision will be bumped by" in text
+    assert "restart every client" not in text
     assert "The point of no return is starting the restored cluster." in text
     assert not re.search("surviv|forc|warning|accept_loss", text, re.IGNORECASE)
 
@@ -119,7 +121,7 @@ ROLES = {"a": ["restored", "member", "fenced"], "b": ["stays out", "unreachable"
 PLANNED = Basis("restore", "", ["All."], ROLES, "c1", ["1 a"], [], 0, [], {}, snapshot="ab")
 
 
-@pytest.mark.parametrize("compare", [at_start, on_resume])
+@pytest.mark.parametrize("compare", [at_start, partial(on_resume, loss=Loss())])
 @pytest.mark.parametrize(
     ("now", "found"),
     [
@@ -134,7 +136,7 @@ def test_a_plan_covers_only_its_own_restore(compare: Any, now: dict[str, Any], f
 
 def test_a_restore_resumes_under_its_plan_with_new_ids() -> None:
     now = replace(PLANNED, cluster_id="c2", members=["9 a"], roles=ROLES | {"a": ["restored", "member"]})
-    assert on_resume(PLANNED, now) == []
+    assert on_resume(PLANNED, now, Loss()) == []
 
 
 def test_a_plan_file_without_a_snapshot_key_is_read() -> None:

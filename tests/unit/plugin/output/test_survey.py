@@ -11,7 +11,7 @@ import pytest
 from requorum.hosts.diagnosis.verdict.diagnose import diagnose
 from requorum.hosts.diagnosis.verdict.result import HostDiagnosis
 from requorum.hosts.facts.host import HostFacts
-from requorum.hosts.plugin.survey import describe_wait, members_table
+from requorum.hosts.plugin.survey import describe_wait, list_members, members_table
 from requorum.hosts.recovery.run import Run
 from requorum.hosts.survey.surveyor import PendingRead
 from requorum.remote.lock import HostLock
@@ -59,6 +59,15 @@ def test_the_table_after_a_forced_start(tmp_path: Path) -> None:
     assert found[0][1:] == ["yes", "healthy", "present", str(survivor.api.status.raft_index)]
     assert found[1][1:4] == ["yes", "fenced", "stale"]
     assert found[2][1] == "SSH error"
+
+
+@pytest.mark.parametrize("kind", ["NOSPACE", "CORRUPT"])
+def test_a_member_with_an_alarm_is_not_shown_as_healthy(tmp_path: Path, kind: str) -> None:
+    api = healthy(0).api
+    assert api.status is not None
+    status = replace(api.status, errors=(f"memberID:1 alarm:{kind}",))
+    run = surveyed(tmp_path, replace(healthy(0), api=replace(api, status=status)), healthy(1), healthy(2))
+    assert list_members(run)[1][1] == f"refuses writes ({kind})"
 
 
 def test_only_slow_hosts_are_named(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

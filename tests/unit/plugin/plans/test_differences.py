@@ -9,7 +9,7 @@ import pytest
 
 from requorum.audit.plan_file import Basis, PlannedChange
 from requorum.plugin.plans.differences import at_start, in_changes, on_resume
-from requorum.run.loss import JOIN_ROLLBACK_LOSS
+from requorum.run.loss import JOIN_ROLLBACK_LOSS, NO_LOSS, Loss, Unread
 
 ROLES = {"a": ["survivor", "member"], "b": ["member"], "c": ["fenced", "rejoins"], "d": ["stays out", "unreachable"]}
 PLANNED = Basis("degraded", "a", ["None."], ROLES, "c1", ["1 a", "2 b", "3 c"], ["3"], 0, ["after-1"], {"s.py": "1"})
@@ -39,20 +39,18 @@ def test_deleting_old_backups_is_no_difference() -> None:
         {"verdict": "unfinished", "removals": [], "roles": ROLES | {"c": ["stale data", "fenced", "rejoins"]}},
         {"removals": ["4"], "members": ["1 a", "2 b", "4 c learner"]},
         {"roles": ROLES | {"c": ["stays out", "unreachable"]}},
-        {"verdict": "lost", "data_loss": str(JOIN_ROLLBACK_LOSS).splitlines()},
         {"survivor": "b", "removals": [], "roles": ROLES | {"c": ["member"]}, "finished_recoveries": ["after-2"]},
     ],
-    ids=["removed", "half joined", "less to do", "join rollback", "only markers are left"],
+    ids=["removed", "half joined", "less to do", "only markers are left"],
 )
 def test_a_recovery_resumes_its_own_work(now: dict[str, Any]) -> None:
-    assert on_resume(PLANNED, replace(PLANNED, **now)) == []
+    assert on_resume(PLANNED, replace(PLANNED, **now), NO_LOSS) == []
 
 
 @pytest.mark.parametrize(
     ("now", "found"),
     [
         ({"verdict": "lost"}, "does not force a new cluster"),
-        ({"verdict": "lost", "data_loss": ["The uncommitted WAL entries of a are lost."]}, "entries of a are lost"),
         ({"survivor": "b"}, "The survivor"),
         ({"removals": ["2"]}, "Member 2 would be removed"),
         ({"roles": ROLES | {"b": ["fenced"]}}, "The role of b"),
@@ -61,7 +59,38 @@ def test_a_recovery_resumes_its_own_work(now: dict[str, Any]) -> None:
     ],
 )
 def test_a_resumed_recovery_may_not_do_more(now: dict[str, Any], found: str) -> None:
-    assert found in "\n".join(on_resume(PLANNED, replace(PLANNED, **now)))
+    assert found in "\n".join(on_resume(PLANNED, replace(PLANNED, **now), NO_LOSS))
+
+
+def test_a_failed_join_is_rolled_back_under_a_plan_that_forces_nothing() -> None:
+    assert on_resume(PLANNED, replace(PLANNED, verdict="lost"), JOIN_ROLLBACK_LOSS) == []
+
+
+KEPT = Loss("The WAL of a is kept.", Unread.ALL_READ, extent="none")
+UNREAD = replace(KEPT, unread=Unread.UNKNOWN)
+TAIL_LOST = Loss("The end of the WAL is discarded.", Unread.UNKNOWN)
+
+
+@pytest.mark.parametrize(
+    ("planned", "now", "new_loss"),
+    [
+        (UNREAD, TAIL_LOST, TAIL_LOST.known),
+        (KEPT, UNREAD, Unread.UNKNOWN.value),
+        (KEPT, replace(KEPT, left_out=("b",)), "only in the other history on b is lost"),
+        (KEPT, replace(KEPT, other_histories="The history of b is discarded."), "The history of b is discarded."),
+        (UNREAD, replace(UNREAD, earlier=("What b had is gone.",)), "What b had is gone."),
+        (TAIL_LOST, TAIL_LOST, ""),
+        (TAIL_LOST, UNREAD, ""),
+        (UNREAD, KEPT, ""),
+        (KEPT, replace(UNREAD, is_forced_again=True), ""),
+        (KEPT, replace(UNREAD, why_complete="a was the last leader."), ""),
+    ],
+)
+def test_a_resumed_recovery_may_not_lose_more_whatever_the_wording(planned: Loss, now: Loss, new_loss: str) -> None:
+    bases = [replace(PLANNED, verdict="lost", data_loss=loss.stable_lines) for loss in (planned, now)]
+    differences = "\n".join(on_resume(*bases, now))
+    assert bool(differences) == bool(new_loss)
+    assert new_loss in differences
 
 
 def change(step: str, text: str) -> PlannedChange:

@@ -33,9 +33,9 @@ def test_masters_are_restarted_one_at_a_time() -> None:
 
 
 def test_pods_joiners_and_flannel_hosts_are_handled_one_at_a_time() -> None:
-    assert serial("probed") == {37}
+    assert serial("probed members") == {37}
     assert serial("joiners") == {51}
-    assert serial("whole pods") == {59}
+    assert serial("final pods") == {59}
     assert serial("flannel") == {71}
 
 

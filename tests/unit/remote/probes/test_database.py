@@ -8,7 +8,8 @@ import pytest
 
 from requorum.etcd.storage.backend import read_db, read_image
 from requorum.etcd.storage.bolt_pages import newest_meta
-from requorum.etcd.storage.errors import ConcurrentWriteError
+from requorum.etcd.storage.errors import ConcurrentWriteError, DataError
+from requorum.remote import RemoteError
 from requorum.remote.probes.database import read_database
 from tests.fuzz.mutations import PAGE
 from tests.fuzz.seeds import make_database
@@ -35,6 +36,30 @@ def test_a_changed_database_is_read_as_it_is_now(tmp_path: Path) -> None:
     assert read_image(plain) != read_image(with_auth)
     for content in (plain, with_auth, plain):
         read(tmp_path, content)
+
+
+@pytest.mark.parametrize(
+    ("dd", "error", "text"),
+    [
+        ('/bin/dd "$@" | head -c -1', RemoteError, "from `dd`"),
+        ("echo 'dd: invalid input flag' >&2; exit 1", RemoteError, "invalid input flag"),
+        ("echo 'dd: Input/output error' >&2; exit 1", DataError, "Input/output error"),
+    ],
+)
+def test_a_fault_of_dd_is_no_damage(tmp_path: Path, dd: str, error: type[Exception], text: str) -> None:
+    (tmp_path / "db").write_bytes(make_database())
+    (tmp_path / "dd").write_text(f"#!/bin/bash\n{dd}\n")
+    (tmp_path / "dd").chmod(0o755)
+    with pytest.raises(error, match=text):
+        read_database(LocalShell(stands_in=tmp_path), str(tmp_path), read_db())
+
+
+@pytest.mark.parametrize("is_missing", [False, True])
+def test_a_short_or_missing_file_is_damage(tmp_path: Path, is_missing: bool) -> None:
+    if not is_missing:
+        (tmp_path / "db").write_bytes(make_database()[: 2 * PAGE])
+    with pytest.raises(DataError):
+        read_database(LocalShell(), str(tmp_path), read_db())
 
 
 def test_a_write_during_the_single_round_trip_is_detected(tmp_path: Path) -> None:

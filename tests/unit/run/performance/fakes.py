@@ -71,6 +71,8 @@ class FakeMember(Member):
     has_metrics: bool = True
     live_bytes: int | None = None
     free_bytes: float = math.inf
+    lease: float | None = math.inf
+    probe: float = math.inf
     requests: list[float] = field(default_factory=list)
 
     def read_metrics(self):
@@ -97,6 +99,13 @@ class FakeMember(Member):
 
     def measure_live_bytes(self):
         return self.live_bytes
+
+    def read_shortest_lease(self):
+        return self.lease
+
+    @property
+    def probe_seconds(self):
+        return self.probe
 
     def compact_command(self, revision):
         return f"  compact {revision}"

@@ -6,6 +6,8 @@ from dataclasses import replace
 
 import pytest
 
+from requorum.common.consent import Consent
+from requorum.common.decisions import UNDECIDED
 from requorum.run.performance.defragmentation import Database, plan_defragmentation, take_turns
 from requorum.run.performance.quota import judge_size
 from tests.unit.run.performance.fakes import member
@@ -46,9 +48,28 @@ def test_writes_pause_if_no_member_can_be_spared(count, pauses):
 
 def test_the_leader_comes_last_even_if_leadership_moves():
     order = []
-    for name in take_turns(["m1", "m2", "m3"], lambda name: name == ("m3" if order else "m1")):
-        order.append(name)
-    assert order == ["m2", "m1", "m3"]
+
+    def read_statuses():
+        leader = 3 if order else 1
+        return {database.member.name: replace(database.status, leader=leader) for database in databases(600, 300)}
+
+    for turn in take_turns(["m1", "m2", "m3"], read_statuses, Consent(UNDECIDED), is_outage=False):
+        order.append((turn.name, turn.successor))
+    assert order == [("m2", 1), ("m1", 2), ("m3", 1)]
+
+
+def test_writes_pause_if_the_leader_cannot_hand_over():
+    assert plan_defragmentation(databases(600, 300, version="3.2.32")).pauses_writes
+
+
+@pytest.mark.parametrize("used", [300, 950])
+def test_a_risky_turn_is_offered_only_with_consent_and_the_advice_asks_for_that(used):
+    cluster = databases(960, used, live_bytes=300 * MB, lease=10)
+    findings, offer = judge_size(cluster, may_stall=True)
+    assert offer is None
+    assert "a lease of 10 s" in findings.failures[0].remedy
+    assert findings.failures[0].remedy.endswith("--defragment --accept-pause")
+    assert judge_size(cluster, may_stall=True, accepts_pause=True)[1]
 
 
 def test_a_member_must_be_smaller_and_without_an_alarm_before_the_next():

@@ -14,6 +14,8 @@ from requorum.audit.report.builder import build_report
 from requorum.audit.report.html import render_page
 from requorum.audit.report.summary import render_summary
 from requorum.cli.metrics import render_metrics
+from requorum.common.consent import Consent
+from requorum.common.decisions import UNDECIDED
 from requorum.common.problems import Problem
 from requorum.common.request import Request
 from requorum.etcd.api.metrics import Durations, parse_metrics
@@ -42,7 +44,7 @@ def new_run(tmp_path):
         folder.mkdir(exist_ok=True)
         journal = Journal(folder / "journal.jsonl")
         journal.add(Run(name, name, "prod", mode, "ada@desk", "desk", (), (), "prod.yaml", ""))
-        inventory = SimpleNamespace(host_names=("m1", "m2", "m3"))
+        inventory = SimpleNamespace(host_names=("m1", "m2", "m3"), consent=Consent(UNDECIDED))
         return SimpleNamespace(
             mode=mode,
             request=Request(),

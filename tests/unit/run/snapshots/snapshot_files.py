@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import bz2
 import gzip
+import hashlib
 import importlib
 import io
 import lzma
@@ -94,3 +95,15 @@ PACKERS: dict[str, Callable[[bytes], bytes]] = {
     "a.tgz": lambda content: gzip.compress(tarred(snapshot=gzip.compress(content), pki=gzip.compress(tarred(a=b"a")))),
     "etcd-data.tar.gz": lambda content: gzip.compress(tarred(snapshot=content)),
 }
+
+
+def archive(path: Path, content: bytes, listed: bytes | None = None) -> Path:
+    name = "./member/snap/db" if path.name.endswith("-data.tar.gz") else "./snapshot.db"
+    sums = f"{hashlib.sha256(listed or content).hexdigest()}  {name}\n".encode()
+    path.parent.mkdir(parents=True, exist_ok=True)
+    with tarfile.open(path, "w:gz", compresslevel=1) as tar:
+        for member, data in ((name, content), ("./SHA256SUMS", sums)):
+            entry = tarfile.TarInfo(member)
+            entry.size, entry.mtime = len(data), int(TAKEN.timestamp())
+            tar.addfile(entry, io.BytesIO(data))
+    return path

@@ -44,3 +44,13 @@ def test_a_file_past_a_limit_is_listed_unread(tmp_path: Path, limit: str, monkey
     assert f"{path} (file modified" in advice
     assert "To verify one" in advice
     assert len(remote.asked) == 1
+
+
+@pytest.mark.parametrize(("address", "is_unknown"), [(b"127.0.0.1", True), (b"192.0.2.1", False)])
+def test_a_file_with_loopback_peer_urls_is_of_an_unknown_cluster(
+    tmp_path: Path, address: bytes, is_unknown: bool
+) -> None:
+    path = write(tmp_path / "to/a.db", GOOD.replace(b"127.0.0.1", address), 0)
+    [advice] = [text for text in suggested(tmp_path, FakeRemote()).advice if "highest revision" in text]
+    assert ("of an unknown cluster" in advice) is is_unknown
+    assert (f"Restore {path} only if you know" in advice) is is_unknown

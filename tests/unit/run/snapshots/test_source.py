@@ -4,13 +4,11 @@ from __future__ import annotations
 
 import gzip
 import hashlib
-import io
 import lzma
 import os
 import pickle
 import subprocess
 import sys
-import tarfile
 import tempfile
 from collections.abc import Callable
 from pathlib import Path
@@ -31,6 +29,7 @@ from tests.unit.run.snapshots.snapshot_files import (
     TAKEN,
     WIDE,
     accepted,
+    archive,
     backup,
     flipped,
     refused,
@@ -54,18 +53,6 @@ def temporary(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
 def without_root_page(content: bytes) -> bytes:
     meta = newest_meta(content[:HEAD])
     return flipped(content, meta.root * meta.page_size)
-
-
-def archive(path: Path, content: bytes, listed: bytes | None = None) -> Path:
-    name = "./member/snap/db" if path.name.endswith("-data.tar.gz") else "./snapshot.db"
-    sums = f"{hashlib.sha256(listed or content).hexdigest()}  {name}\n".encode()
-    path.parent.mkdir(parents=True, exist_ok=True)
-    with tarfile.open(path, "w:gz", compresslevel=1) as tar:
-        for member, data in ((name, content), ("./SHA256SUMS", sums)):
-            entry = tarfile.TarInfo(member)
-            entry.size, entry.mtime = len(data), int(TAKEN.timestamp())
-            tar.addfile(entry, io.BytesIO(data))
-    return path
 
 
 @pytest.mark.parametrize("name", PACKERS)

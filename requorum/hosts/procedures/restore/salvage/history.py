@@ -7,8 +7,8 @@ from pathlib import Path
 
 from requorum.hosts.diagnosis.restores import find_restored_cluster
 from requorum.hosts.facts.host import HostFacts
-from requorum.hosts.launchers.discovery.discover import Hints
 from requorum.hosts.procedures.restore.salvage.hosts import HostProvider
+from requorum.hosts.survey.discovery.discover import Hints
 from requorum.hosts.survey.surveyor import Surveyor
 from requorum.inventory import Inventory
 from requorum.offline.backups.snapshot_file import SnapshotError

@@ -12,6 +12,7 @@ from functools import cached_property
 from pathlib import Path, PurePosixPath
 
 from requorum.common.consent import LossKind
+from requorum.common.parsing.urls import host_of
 from requorum.common.parsing.utf8 import printable
 from requorum.common.problems import Problem
 from requorum.common.threads import map_concurrently
@@ -28,6 +29,7 @@ from requorum.hosts.procedures.restore.facts import has_newest_record
 from requorum.hosts.storage import wal_cache
 from requorum.hosts.storage.member_data import fetch_database
 from requorum.inventory import Inventory
+from requorum.inventory.this_machine import is_loopback
 from requorum.offline.backups.snapshot_file import SnapshotError, read_file
 from requorum.offline.salvage.advice import RECOVERY
 from requorum.offline.salvage.bases import Base, Bases, Member
@@ -35,7 +37,7 @@ from requorum.offline.salvage.rewind import write_at_index
 from requorum.offline.salvage.voters import Voters, read_voters
 from requorum.offline.salvage.wals import ClusterLog, Wal, Wals
 from requorum.remote import LocalDiskFullError, Remote, RemoteError, harmless, temp_directory
-from requorum.remote.probes.database import read_database
+from requorum.remote.probes.database import read_busy_database, read_database
 from requorum.run.snapshots.found import FoundSnapshot
 from requorum.run.snapshots.search import search_backups, search_bucket, search_host
 from requorum.run.snapshots.source import SnapshotSource
@@ -213,15 +215,12 @@ class _HostBases(Bases):
 
     def _summarize(self, facts: HostFacts, name: str) -> Base:
         base = Base(f"{facts.name}:{facts.conf.snap_dir}/{name}", owner=_member_of(facts))
-        for _ in range(5):
-            try:
-                db = read_database(self._remotes[facts.name], facts.conf.snap_dir, read_db(), name)
-            except ConcurrentWriteError:
-                continue
-            except DataError as error:
-                return replace(base, fault=f"The database {base.source} is damaged: {error}.")
-            return base.with_summary(db)
-        return replace(base, fault=f"etcd kept writing to {base.source} while it was read.")
+        try:
+            return base.with_summary(read_busy_database(self._remotes[facts.name], facts.conf.snap_dir, name))
+        except ConcurrentWriteError:
+            return replace(base, fault=f"etcd kept writing to {base.source} while it was read.")
+        except DataError as error:
+            return replace(base, fault=f"The database {base.source} is damaged: {error}.")
 
     def _search_near_data(self, facts: HostFacts) -> list[FoundSnapshot]:
         directories = [facts.conf.data_dir, *(nearby.folder for nearby in facts.nearby_data)]
@@ -257,12 +256,28 @@ class _HostBases(Bases):
         return snapshot or problems[0].headline
 
 
+def _find_distinctive_urls(inventory: Inventory, hosts: Sequence[HostFacts]) -> set[str]:
+    """Return the hosts' peer URLs that no other cluster can have at the same time."""
+    # No peer connects to a cluster of one, so it can advertise any name, such as that of its container.
+    has_peers = len(inventory.etcd.hosts) > 1
+    urls = set()
+    for facts in hosts:
+        for url in facts.conf.peer_urls:
+            address = host_of(url)
+            if is_loopback(address):
+                continue
+            if has_peers or address in (facts.name, facts.machine.hostname, *facts.machine.addresses):
+                urls.add(url)
+    return urls
+
+
 class _HostWals(Wals):
     def __init__(self, provider: HostProvider, given_ids: frozenset[int]) -> None:
         super().__init__(provider.members, provider.preferred)
         self._remotes, self._hosts, self._cleanup = provider.remotes, provider.hosts, provider.cleanup
         self._backups = str(provider.inventory.backup.directory)
         self._given_ids = given_ids
+        self._distinctive_urls = _find_distinctive_urls(provider.inventory, provider.hosts)
 
     def _is_in_member_directory(self, wal: Wal) -> bool:
         """Return whether a WAL is in its member's data or WAL directory, where a recovery puts what it moves aside."""
@@ -271,14 +286,19 @@ class _HostWals(Wals):
 
     def _is_of_this_cluster(self, wal: Wal) -> bool:
         """Return whether a fetched WAL is this cluster's, now or before a restore. Clusters may share a backup directory."""
-        cluster_ids = {known.remains.cluster_id for known in self._listed if self._is_in_member_directory(known)} - {0}
-        if self._is_in_member_directory(wal) or wal.remains.cluster_id in cluster_ids:
+        if self._is_in_member_directory(wal):
             return True
-        urls = {url for facts in self._hosts for url in facts.conf.peer_urls}
-        for stretch in wal.remains.stretches:
-            if stretch.node_ids & self._given_ids or any(
-                urls.intersection(change.peer_urls) for change in stretch.changes
-            ):
+        stretches = wal.remains.stretches
+        if any(stretch.node_ids & self._given_ids for stretch in stretches):
+            return True  # It is used only if its writes fit the snapshot that the operator has named.
+        urls = self._distinctive_urls
+        if not urls:
+            return False  # etcd derives its IDs from the peer URLs, so another cluster can have the same IDs too.
+        cluster_ids = {known.remains.cluster_id for known in self._listed if self._is_in_member_directory(known)} - {0}
+        if wal.remains.cluster_id in cluster_ids:
+            return True
+        for stretch in stretches:
+            if any(urls.intersection(change.peer_urls) for change in stretch.changes):
                 return True
         with suppress(DataError, RemoteError):  # etcd may have removed the segments that name the members
             db = read_database(self._remotes[wal.member.name], f"{posixpath.dirname(wal.path)}/snap", read_db())

@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator
 from dataclasses import replace
 
-from requorum.common import bundle
 from requorum.common.rescued import UNCERTAIN_KEYS
 from requorum.common.wording import Routine
 from requorum.etcd.restore import Restore
@@ -35,7 +34,7 @@ class SalvageProcedure(RestoreProcedure):
         run = self.run
         reached = list(self.run.reached.values())
         given, problems = self._source.result() if self._source else (None, ())
-        if problems or run.mode == "abort" or not bundle.has_steps(bundle.SALVAGE_STEPS):
+        if problems or run.mode == "abort":
             return super().give_own_verdict(ordinary)
         revision = run.request.to_revision
         unfinished = find_resumable(reached)
@@ -69,8 +68,11 @@ class SalvageProcedure(RestoreProcedure):
         problems = rules.check_before_replay(classify(run.inventory, run.survey))
         if problems and not asked.to_revision and not salvage.is_chosen(ordinary(), run.inventory):
             named = {problem.host for problem in problems if problem.host}
-            others = (problem for problem in ordinary().problems if problem.host not in named)
-            return salvage.with_offer(refusal(*problems, *others), salvage.ONCE_RESOLVED)
+            others = [problem for problem in ordinary().problems if problem.host not in named]
+            # No data is elsewhere, and the salvage reads a database without a WAL, so nothing has to be discarded.
+            others = [problem for problem in others if problem.code != "misplaced-data"]
+            diagnosis = salvage.with_offer(refusal(*problems, *others), salvage.ONCE_RESOLVED)
+            return diagnosis.with_plan(RestorePlan(has_salvage_command=True))
         try:
             chosen = None if problems else self._replayer.choose(asked, given, left_out, run.inventory)
             diagnosis = self._compare(chosen) if chosen else refusal(*problems)
@@ -191,12 +193,12 @@ class SalvageProcedure(RestoreProcedure):
         if any(facts.has_data or facts.db_only_revision for facts in self.run.reached.values()):
             yield "Backup", f"The present data will first be saved in {self.run.inventory.backup.directory}."
 
-    def results(self) -> Iterator[Item]:
+    def _describe_restored(self) -> Iterator[Item]:
         snapshot = self.run.current_diagnosis.snapshot
         if snapshot and snapshot.replayed:
             yield from _replay_items(snapshot, snapshot.replayed)
         else:
-            yield from super().results()
+            yield from super()._describe_restored()
 
     def heading(self) -> str:
         restore = self._restore

@@ -12,9 +12,9 @@ from contextlib import ExitStack
 from dataclasses import replace
 
 from requorum.common.rescued import UNCERTAIN_KEYS
+from requorum.common.trial import forbid_in_trial, is_trial
 from requorum.etcd.restore import Restore
-from requorum.etcd.snapshot import RESCUE, Replayed, Snapshot, upload_path
-from requorum.etcd.storage.control_plane import has_kubernetes_write
+from requorum.etcd.snapshot import LATEST, RESCUE, Replayed, Snapshot, upload_path
 from requorum.etcd.storage.patroni import find_after_replay
 from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.procedures.restore.salvage.hosts import HostProvider
@@ -24,10 +24,11 @@ from requorum.hosts.recovery.run import Run
 from requorum.inventory import Inventory
 from requorum.offline.backups.snapshot_file import SnapshotError
 from requorum.offline.salvage.advice import RECOVERY, Advice
+from requorum.offline.salvage.authentication import has_auth, has_later_auth
 from requorum.offline.salvage.last_resort import list_uncertain, summarize
 from requorum.offline.salvage.rescue.result import Rescue
 from requorum.offline.salvage.sandbox import OF_ONE_BASE
-from requorum.offline.salvage.sources import Replay, Sources, find_writer
+from requorum.offline.salvage.sources import Replay, Sources, find_writer, nothing_to_replay
 from requorum.remote import LocalDiskFullError, temp_directory
 from requorum.remote.temp_dir import CONTROL_NODE_LABEL
 from requorum.run.snapshots.source import SnapshotSource
@@ -58,6 +59,10 @@ class Replayer:
         The files of the hosts in `without` are not used, because they belong to another history. `inventory` has the
         operator's decisions, if they are not those of the run.
         """
+        has_files = any(facts.has_data or facts.db_only_revision for facts in self._run.reached.values())
+        if is_trial() and not (has_files or given) and asked.to_revision == LATEST:
+            raise nothing_to_replay(self._advice, ())  # The survey shows that without the files.
+        forbid_in_trial()  # The result that is kept may be that of another request.
         state = [_state_of(facts) for facts in self._run.reached.values() if facts.name not in without]
         if self._result is None or state != self._state:
             self._reset(state)
@@ -101,15 +106,16 @@ class Replayer:
             label=predicted.label,
             notes=("etcd has replayed the WAL to this revision in a sandbox.", *predicted.notes),
             replayed=predicted.replayed,
+            has_later_auth=predicted.has_later_auth,
             highest_revision=predicted.highest_revision,
-            is_kubernetes=predicted.is_kubernetes,
         )
         return True
 
     def fetch(self, restore: Restore) -> Snapshot | None:
         """Return the snapshot of an unfinished restore from any host that still has it intact."""
+        forbid_in_trial()
         run = self._run
-        path = upload_path(self._run.inventory.backup.directory, restore.snapshot)
+        path = upload_path(run.inventory.backup.directory, restore.snapshot)
         if self._state != restore.snapshot:
             self._reset(restore.snapshot)
             for host in run.reached:
@@ -142,6 +148,9 @@ class Replayer:
     def _adopt(self, sources: Sources, chosen: Replay, asked: Replayed) -> Snapshot:
         chosen = sources.write_base(chosen)
         predicted = self._predict(chosen, asked, sources.highest_revision)
+        is_enabled = has_auth(chosen, sources.provider.version)
+        is_dropped = not is_enabled and has_later_auth(chosen, sources.provider)
+        predicted = replace(predicted, auth_enabled=is_enabled, has_later_auth=is_dropped)
         if chosen.rescue:  # There is no other base to try, so the restore's own trial is enough.
             return replace(predicted, uncertain_file=self._list_uncertain(chosen.rescue))
         self._pending = (sources, chosen, asked) if _needs_etcd(chosen) or not asked.restore else None
@@ -206,7 +215,6 @@ class Replayer:
             base or Snapshot("", 0, "", 0, 0),
             label=" + ".join(filter(None, (replayed.base, replayed.wal))),
             notes=(*chosen.notes, *(losses if is_summed_up else ())),
-            is_kubernetes=_has_kubernetes_keys(chosen),
             patroni=find_after_replay(chosen.base.patroni if chosen.base else (), chosen.entries),
             replayed=replayed,
             highest_revision=highest_revision,
@@ -244,12 +252,6 @@ class Replayer:
                     self._cleanup.push(on_error.pop_all())
                     return result
         raise errors[0]
-
-
-def _has_kubernetes_keys(chosen: Replay) -> bool:
-    if chosen.base and chosen.base.is_kubernetes:
-        return True
-    return any(has_kubernetes_write(entry.data) for entry in chosen.entries)
 
 
 def _needs_etcd(chosen: Replay) -> bool:

@@ -45,7 +45,7 @@ def is_chosen(diagnosis: HostDiagnosis, inventory: Inventory) -> bool:
 
     Unless it has writes that the other members lack, they must also accept the loss.
     """
-    if excess.is_chosen(diagnosis.excess, inventory):
+    if any(member.is_chosen for member in diagnosis.excess):
         return True
     is_asked = any(problem.code in ("no-eligible-survivor", "member-list-unknown") for problem in diagnosis.problems)
     return is_asked and inventory.consent.allows(LossKind.SALVAGE_INSTEAD_OF_FORCE)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import hashlib
 from dataclasses import replace
 from pathlib import Path
 
@@ -9,7 +10,7 @@ from requorum.hosts.clients.ansible.facts import RECORD_NAME, read
 from requorum.hosts.clients.ansible.fixture import AnsibleGroup
 from requorum.hosts.clients.registry import platforms_for
 from requorum.hosts.diagnosis.verdict.diagnose import diagnose
-from requorum.hosts.recovery.run import Run, new_run
+from requorum.hosts.recovery.run import Run
 from requorum.run.change import Change
 from requorum.run.verdict import Verdict
 from tests.unit.builders import emptied, healthy, inventory, name, survey
@@ -29,7 +30,7 @@ class Machine:
 
     def start_run(self, verdict: Verdict = Verdict.LOST, recovery: str = "r1") -> tuple[Run, AnsibleGroup]:
         ours = replace(inventory(), ansible_inventory=self.hosts)
-        run = new_run("recovery", ours, self.reports, (), platforms_for(ours))
+        run = Run.create("recovery", ours, self.reports, (), platforms=platforms_for(ours))
         run.survey, run.recovery = ONE_LEFT, recovery
         found = diagnose(inventory(), survey(healthy(0), healthy(1), healthy(2)))
         run.diagnosis = replace(found, verdict=verdict, survivor=name(0))
@@ -49,6 +50,6 @@ def apply(run: Run, changes: list[Change]) -> None:
 def remove_hosts(machine: Machine) -> None:
     run, group = machine.start_run()
     apply(run, [*group.back_up(), *group.remove_hosts()])
-    assert group.is_backed_up()
+    assert hashlib.sha256(group.copy.read_bytes()).hexdigest() == group.surveyed.sha256
     assert group.still_in() == []
     assert machine.hosts.read_bytes() == ALONE

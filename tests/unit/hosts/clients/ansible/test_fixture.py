@@ -199,7 +199,7 @@ def test_replacement_host_is_added_back_and_the_lost_one_is_not(machine: Machine
     machine.hosts.write_bytes(found)
     run, group = machine.start_run()
     apply(run, group.back_up())
-    copy, sha256 = str(group.copy.relative_to(machine.record.parent)), group.surveyed.sha256
+    copy, sha256 = str(group.copy), group.surveyed.sha256
     kept = Original(str(machine.hosts), "r1", copy, sha256, "644", "0:0", ("old-1.example.com", name(2)))
     machine.record.write_text(kept.text())
     machine.hosts.write_bytes(b"[etcd]\netcd-0.example.com\netcd-1.example.com new=1\n[x]\n")

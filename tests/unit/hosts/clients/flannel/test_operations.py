@@ -9,7 +9,8 @@ from typing import Any
 
 import pytest
 
-from requorum.hosts.changes.files import EditFile, RemoveFile, WriteFile
+from requorum.hosts.changes.files import RemoveFile, WriteFile
+from requorum.hosts.clients.endpoint_list import remove_saved_original
 from requorum.hosts.clients.flannel import config
 from requorum.hosts.clients.flannel import facts as flannel_facts
 from requorum.hosts.clients.flannel.changes import RestartFlannel
@@ -22,9 +23,9 @@ from requorum.hosts.clients.flannel.facts import (
     SERVED,
     UNKNOWN,
     Flannel,
+    flannel_of,
 )
 from requorum.hosts.clients.flannel.operations import (
-    remove_original,
     remove_saved_leases,
     restart,
     roll_back,
@@ -264,19 +265,23 @@ def test_config_is_edited_and_later_restored_byte_for_byte() -> None:
     changes = set_endpoints(during, names(0, 1, 2), URLS, KNOWN)
     assert [c.path for c in changes if isinstance(c, WriteFile)] == [RESTART_PENDING, config.PATH]
     after = simulated(during, [*changes, *restart(simulated(during, changes)), *remove_saved_leases(during)])
-    after = simulated(after, remove_original(after, whole=True))
+    after = simulated(after, remove_saved_original(after.name, flannel_of(after)))
     assert after == before
 
 
 def test_external_edits_are_kept() -> None:
     now = "# ticket 4711\n" + text(0)
     (edit,) = (c for c in set_endpoints(on(1, now, found=text(1, 0, 2)), names(0, 1, 2), URLS, KNOWN)
-               if isinstance(c, EditFile))  # fmt: skip
+               if isinstance(c, WriteFile) and c.path == config.PATH)  # fmt: skip
     assert edit.content == "# ticket 4711\n" + text(1, 0, 2)
 
 
 def test_host_that_was_never_listed_is_added_by_address() -> None:
-    (edit,) = (c for c in set_endpoints(on(0, text(0)), names(0, 2), URLS, KNOWN) if isinstance(c, EditFile))
+    (edit,) = (
+        c
+        for c in set_endpoints(on(0, text(0)), names(0, 2), URLS, KNOWN)
+        if isinstance(c, WriteFile) and c.path == config.PATH
+    )
     assert edit.content == text(0).replace(':2379"', ':2379,https://10.0.0.12:2379"')
 
 
@@ -305,10 +310,9 @@ def test_restart_only_if_pending_and_meant_to_run() -> None:
     assert restart(on(0, text(0), pending_restarts=PENDING))[0].after(healthy(0)) == healthy(0)
 
 
-def test_saved_original_stays_while_hosts_are_missing() -> None:
+def test_saved_files_are_removed() -> None:
     facts = on(0, text(0), found=text(0, 1, 2), saved_leases=(MINE,))
-    assert remove_original(facts, whole=False) == []
-    assert [c.path for c in remove_original(facts, whole=True) if isinstance(c, RemoveFile)] == [ORIGINAL]
+    assert remove_saved_original(facts.name, flannel_of(facts)) == [RemoveFile(facts.name, ORIGINAL)]
     assert [c.path for c in remove_saved_leases(facts) if isinstance(c, RemoveFile)] == [LEASES]
     assert remove_saved_leases(on(0, text(0))) == []
 

@@ -10,8 +10,8 @@ from typing import ClassVar
 import pytest
 
 from requorum.hosts.changes.base import ChangeSequence, ClientChange
-from requorum.hosts.changes.files import EditFile, RemoveFile, WriteFile
-from requorum.hosts.clients.endpoint_list import SaveOriginal
+from requorum.hosts.changes.files import RemoveFile, WriteFile
+from requorum.hosts.clients.endpoint_list import SaveOriginal, remove_saved_original
 from requorum.hosts.clients.openshift import api as master_api
 from requorum.hosts.clients.openshift import config as master_config
 from requorum.hosts.clients.openshift import facts as openshift_facts
@@ -19,7 +19,7 @@ from requorum.hosts.clients.openshift import fixture as live
 from requorum.hosts.clients.openshift import operations as openshift_operations
 from requorum.hosts.clients.openshift.changes import RestartMaster
 from requorum.hosts.clients.openshift.facts import Master, master_of
-from requorum.hosts.clients.openshift.operations import remove_original, roll_back, set_endpoints
+from requorum.hosts.clients.openshift.operations import roll_back, set_endpoints
 from requorum.hosts.clients.registry import platforms_for
 from requorum.hosts.diagnosis import endpoints
 from requorum.hosts.diagnosis.client_hosts import check_not_edited_externally
@@ -32,7 +32,7 @@ from requorum.hosts.operations.marker import marker_for
 from requorum.hosts.procedures.abort.rules import rollback_actions
 from requorum.hosts.recovery.fixtures.client_host import ClientHost
 from requorum.hosts.recovery.run import Run
-from requorum.inventory import HostGroup, Inventory, PlainHost
+from requorum.inventory import Inventory, PlainHost
 from requorum.run.change import Change
 from requorum.run.unknown import MissingFactError, UnreachableHost
 from requorum.run.verdict import Verdict
@@ -62,7 +62,7 @@ def on(n: int, text: str, *, found: str = "", **more: object) -> HostFacts:
 
 def masters(*lost: int) -> Inventory:
     declared = inventory(lost=lost)
-    return replace(declared, masters=HostGroup(tuple(PlainHost(h.name, h.address, h.ssh) for h in declared.etcd.hosts)))
+    return replace(declared, masters=tuple(PlainHost(h.name, h.address, h.ssh) for h in declared.etcd.hosts))
 
 
 KNOWN = endpoints.host_addresses(masters(), survey(*(on(n, config(0, 1, 2)) for n in range(3))))
@@ -90,15 +90,16 @@ def test_config_is_edited_and_later_restored_byte_for_byte() -> None:
     text = config(1, 0, 2)
     before = on(1, text)
     changes = set_endpoints(before, names(0), URLS, KNOWN, restart=True)
-    assert [type(c) for c in parts(changes)] == [WriteFile, WriteFile, SaveOriginal, EditFile]
+    assert [type(c) for c in parts(changes)] == [WriteFile, WriteFile, SaveOriginal, WriteFile]
     alone = simulated(before, changes)
     assert master_of(alone).config.text == config(0)
     assert master_of(alone).pending_restarts == ("api", "controllers")
     assert set_endpoints(alone, names(0), URLS, KNOWN) == []
     whole = simulated(alone, set_endpoints(alone, names(0, 1, 2), URLS, KNOWN))
     assert master_of(whole).config.text == text
-    assert master_of(simulated(whole, remove_original(whole, whole=True))) == replace(master_of(whole), original=None)
-    assert remove_original(whole, whole=False) == []
+    assert master_of(simulated(whole, remove_saved_original(whole.name, master_of(whole)))) == replace(
+        master_of(whole), original=None
+    )
 
 
 @pytest.mark.parametrize(

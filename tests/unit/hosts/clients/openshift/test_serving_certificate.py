@@ -18,7 +18,7 @@ from requorum.hosts.diagnosis.verdict.diagnose import diagnose
 from requorum.hosts.facts.client_host import with_clients
 from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.recovery.run import Run
-from requorum.inventory import HostGroup, PlainHost
+from requorum.inventory import PlainHost
 from tests.unit.builders import healthy, inventory, name, survey
 from tests.unit.made_certificates import certificate, encoded
 
@@ -87,7 +87,7 @@ def test_an_api_whose_certificate_has_no_name_of_its_host_is_a_problem(tmp_path:
     """This must be found before any change, because oc is first used after the forced start."""
     foreign = frozenset({"kubernetes", "*.other.example.com"})
     ours = inventory()
-    ours = replace(ours, masters=HostGroup(tuple(PlainHost(h.name, h.address, h.ssh) for h in ours.etcd.hosts)))
+    ours = replace(ours, masters=tuple(PlainHost(h.name, h.address, h.ssh) for h in ours.etcd.hosts))
     run = Run("checks", ours, tmp_path, "20261125T000000Z", "ada@desk", 1, ())
     run.survey = survey(on(0, serving=foreign, addresses=("10.0.0.10",)), healthy(1), healthy(2))
     run.diagnosis = diagnose(ours, run.survey)

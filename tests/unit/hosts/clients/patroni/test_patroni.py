@@ -137,6 +137,20 @@ def test_what_can_prevent_an_election_is_read() -> None:
     assert (state.is_standby_leader, state.is_primary, state.is_paused, state.system_id) == (True, False, True, "42")
 
 
+@pytest.mark.parametrize(
+    ("tags", "may_promote"),
+    [
+        ({}, True),
+        ({"failover_priority": 0}, False),
+        ({"failover_priority": 0, "nofailover": False}, True),
+        ({"failover_priority": 2, "nofailover": True}, False),
+    ],
+)
+def test_nofailover_overrides_the_priority(tags: dict[str, int], may_promote: bool) -> None:
+    response = b"\r\n\r\n" + json.dumps({"role": "replica", "tags": tags}).encode()
+    assert parse_states("0 " + base64.b64encode(response).decode(), ["a"])["a"].may_promote == may_promote
+
+
 PAUSED = replace(CLUSTER, is_paused=True)
 STANDBY = replace(PAUSED, is_standby=True)
 PRIMARY = replace(DEMOTED, is_leader=True)
@@ -239,9 +253,9 @@ def test_keys_are_removed_only_if_writes_may_be_lost(
     assert ("/db/orders" in dict(membership_changes(run)).get("Patroni", "")) is may_lose
 
 
-def test_runbook_without_the_steps_claims_no_removal(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_run_that_cannot_remove_the_keys_claims_no_removal(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     run = outage(tmp_path, monkeypatch)
-    monkeypatch.setattr(patroni, "STEPS_FILE", "test_missing.py")
+    monkeypatch.setattr(patroni, "_describe_obstacle", lambda facts, db: "No sandbox works.")
     [problem] = patroni.add_patroni(run).problems
     run.decide(problem.decisions)
     found = patroni.add_patroni(run)

@@ -167,9 +167,9 @@ def test_only_a_member_that_bootstrapped_it_has_an_empty_control_plane(n, expect
 def test_history_is_led_by_the_member_whose_data_can_be_trusted_most():
     half_forced = at(1, 100, last=(9, 101), changes=(forced_removal(0, 101),))
     hosts = [at(0, 100, last=(2, 120), error="bad"), half_forced, at(2, 100)]
-    grouped = [facts.name for history in group_by_history(hosts) for facts in history.hosts]
+    grouped = [facts.name for history in group_by_history(hosts) for facts in history.sources]
     assert tuple(grouped) == names(2, 1, 0)
-    assert group_by_history([at(0, 120, term=60), healthy(1)])[0].hosts[0].name == name(1)
+    assert group_by_history([at(0, 120, term=60), healthy(1)])[0].newest.name == name(1)
 
 
 @pytest.mark.parametrize(

@@ -10,13 +10,11 @@ from requorum.common.decisions import Decisions
 from requorum.etcd.storage.data_dir import unreadable
 from requorum.etcd.storage.key_loss import KeyLoss, KeySample
 from requorum.etcd.storage.wal.fork import Fork, Writes
-from requorum.hosts.diagnosis.assessment.capabilities import Shortfall
+from requorum.etcd.survival.comparison import Shortfall
 from requorum.hosts.diagnosis.assessment.excess import (
     ask_about_excess,
     describe_excess,
     find_excess,
-    find_kept,
-    find_undecided,
     has_continued_without,
     has_more_writes,
     has_unusable_data,
@@ -48,8 +46,7 @@ def blank_voter(facts):
 
 
 def excess_of(*hosts, keep_tail=True, survivor=None, compare=None):
-    kept = find_kept(inventory(survivor=survivor), hosts, candidates(hosts, keep_tail=keep_tail))
-    return find_excess(hosts, kept, compare)
+    return find_excess(inventory(survivor=survivor), hosts, candidates(hosts, keep_tail=keep_tail), compare)
 
 
 @pytest.mark.parametrize(
@@ -116,6 +113,8 @@ def having(facts, **values):
         (having(blank_voter(healthy(0)), index=200), having(damaged(), leases={1}), "loses changes of leases"),
         (healthy(0), having(damaged(50, 5000)), "may lose changes of users, roles or leases"),
         (healthy(0), having(damaged(50, 20)), ""),
+        (having(healthy(0)), having(damaged(1), users="ab", revision=1), "loses changes of users or roles"),
+        (healthy(0), having(damaged(1, 5000), users="", revision=1), ""),
     ],
     ids=[
         "user",
@@ -126,6 +125,8 @@ def having(facts, **values):
         "the quorum may have skipped the lease",
         "later entries, and nothing to compare",
         "earlier entries, and nothing to compare",
+        "a user, but never a key",
+        "neither a user nor a key",
     ],
 )
 def test_users_and_leases_count_at_the_same_revision(kept, member, loss):
@@ -252,7 +253,8 @@ def test_salvage_of_the_member_with_most_data_is_recommended():
     ids=["nothing", "key", "flags for a salvage", "other host is being replaced", "flags", "being replaced"],
 )
 def test_writes_are_given_up_only_by_a_decision_about_them(declared, begun, is_given_up):
-    assert bool(find_undecided(excess_of(healthy(0), damaged(60)), declared, begun)) is not is_given_up
+    [excess] = find_excess(declared, [healthy(0), damaged(60)], [], None, begun)
+    assert excess.is_accepted is is_given_up
 
 
 @pytest.mark.parametrize(

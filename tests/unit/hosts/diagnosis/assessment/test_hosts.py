@@ -7,7 +7,7 @@ from dataclasses import replace
 import pytest
 
 from requorum.etcd.storage.data_dir import Crash, unreadable
-from requorum.hosts.diagnosis.assessment.histories import History
+from requorum.hosts.diagnosis.assessment.histories import history_of
 from requorum.hosts.diagnosis.assessment.hosts import (
     OTHER_HISTORY,
     DataStatus,
@@ -109,5 +109,5 @@ def test_discarded_history_is_called_bootstrapped_only_if_it_is():
 @pytest.mark.parametrize(("copy", "expected"), [(leaderless(2, data(1)), True), (stopped(2, data(1)), False)])
 def test_running_copy_of_a_member_disturbs_the_members_that_do_not_serve(copy, expected):
     kept = leaderless(0), leaderless(1)
-    noted = note_interference(survey(*kept, copy), Selection(History(kept), settled=(copy,)))
+    noted = note_interference(survey(*kept, copy), Selection(history_of(*kept), settled=(copy,)))
     assert [noted[facts.name].is_disturbed for facts in kept] == [expected, expected]

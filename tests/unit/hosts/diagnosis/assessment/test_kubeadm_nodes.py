@@ -12,7 +12,6 @@ from requorum.hosts.diagnosis.verdict.diagnose import diagnose
 from requorum.hosts.diagnosis.verdict.result import HostDiagnosis
 from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.facts.machine.nearby_data import ExtraWrites, NearbyData
-from requorum.hosts.procedures.bump.rules import may_lose_writes, uses_kubernetes
 from requorum.hosts.procedures.restore.rules import diagnose_restore
 from requorum.inventory import Inventory
 from requorum.run.unknown import UnreachableHost
@@ -161,6 +160,32 @@ def test_quorum_restored_by_the_last_node_is_given_up_for_a_bump() -> None:
     assert "No member responds" not in proof(found)
 
 
+def rejoined_first() -> DataDir:
+    """Return the data of a first node that wrote its bootstrap entry, and then voted for the survivor."""
+    found = original(0, last=(3, 100))
+    return replace(found, log=replace(found.log, blank_vote_term=3))
+
+
+def test_quorum_restored_by_the_first_node_is_given_up_for_a_bump() -> None:
+    found = diagnosed(serving(0, rejoined_first()), serving(1, original(1, last=(3, 100))), crashing(2))
+    assert (found.verdict, found.acts, found.survivor, found.rejoined) == (Verdict.LOST, True, name(1), names(0))
+
+
+def test_healthy_cluster_to_which_both_nodes_have_returned_is_given_up_for_a_bump() -> None:
+    found = diagnosed(serving(0, rejoined_first()), serving(1, original(1, last=(3, 100))), serving(2, rejoined()))
+    assert (found.verdict, found.acts, found.survivor, found.rejoined) == (Verdict.LOST, True, name(1), names(0, 2))
+
+
+@pytest.mark.parametrize(("last", "verdict"), [(100, Verdict.LOST), (80, Verdict.RESTARTABLE)])
+def test_once_they_are_stopped_the_survivor_must_have_what_both_committed(last: int, verdict: Verdict) -> None:
+    survivor = original(1, last=(3, last), commit=last, consistent=last, revision=last // 2)
+    marked = {"marker": recovery_marker()}
+    found = diagnosed(
+        stopped(0, rejoined_first(), **marked), stopped(1, survivor, **marked), stopped(2, rejoined(), **marked)
+    )
+    assert found.verdict is verdict
+
+
 def test_that_verdict_outlasts_the_fences() -> None:
     marker = recovery_marker()
     found = diagnosed(stopped(0, elected(), marker=marker), crashing(1), stopped(2, rejoined(), marker=marker))
@@ -173,13 +198,13 @@ def test_both_at_once() -> None:
     assert (found.other_cluster, found.rejoined) == (names(0), names(2))
 
 
-@pytest.mark.parametrize(("version", "bump"), [("3.5.6", None), ("3.5.16", False)])
+@pytest.mark.parametrize(("version", "bump"), [("3.6.0", None), ("3.5.16", False)])
 def test_without_a_bump_the_quorum_stays_and_the_loss_is_stated(version: str, bump: bool | None) -> None:
     hosts = (kubeadm(f, version) for f in (serving(0, elected()), crashing(1), serving(2, rejoined())))
-    hosts = (replace(f, machine=replace(f.machine, missing=("setpriv",))) for f in hosts)  # no sandbox
+    hosts = (replace(f, machine=replace(f.machine, missing=("setpriv",))) for f in hosts)  # no sandbox, no etcdutl
     found = diagnose(replace(inventory(), etcd=replace(inventory().etcd, bump_revision=bump)), survey(*hosts))
     assert (found.verdict, found.acts, found.removals) == (Verdict.DEGRADED, True, members(1))
-    assert "Restart the API servers" in found.loss
+    assert "Restart every client" in found.loss
 
 
 def test_an_ordinary_quorum_is_never_forced() -> None:
@@ -201,10 +226,3 @@ def test_the_survey_waits_for_a_node_that_is_about_to_rejoin_or_bootstrap() -> N
     assert diagnosed(leaderless(0, original(0)), crashing(1), emptied(2)).settling
     assert diagnosed(leaderless(0, elected()), crashing(1), leaderless(2, rejoined())).settling
     assert not diagnosed(leaderless(0, original(0)), emptied(1), crashing(2)).settling
-
-
-def test_an_idle_kubeadm_cluster_is_bumped() -> None:
-    hosts = [leaderless(0, original(0)), crashing(1), crashing(2)]
-    assert not uses_kubernetes(inventory(), hosts)
-    assert uses_kubernetes(inventory(), [kubeadm(facts) for facts in hosts])
-    assert may_lose_writes(inventory(), survey(*map(kubeadm, hosts)), name(0))

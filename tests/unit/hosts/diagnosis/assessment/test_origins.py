@@ -7,7 +7,8 @@ from dataclasses import replace
 import pytest
 
 from requorum.etcd.storage.wal.conf_change import ConfChange
-from requorum.hosts.diagnosis.assessment.histories import History
+from requorum.etcd.survival.histories import is_younger
+from requorum.hosts.diagnosis.assessment.histories import HostComparison, history_of
 from requorum.hosts.diagnosis.assessment.origins import find_blank_voters, find_owner, is_initial_member
 from tests.unit.builders import data, emptied, inventory, member, members, name, node, peer, stopped
 from tests.unit.hosts.diagnosis.assessment.two_clusters import new, old
@@ -53,7 +54,7 @@ def renamed_copy():
         (data(1), [], name(1)),
         (renamed_copy(), [stopped(1)], name(1)),
         (renamed_copy(), [emptied(1)], ""),
-        (data(7, members(0, 2, 7)), [], "a host that is not in the inventory"),
+        (data(7, members(0, 2, 7)), [], "another host"),
     ],
     ids=["own", "copy", "owner is unreachable", "copy that has run", "addresses were swapped", "unknown owner"],
 )
@@ -63,7 +64,7 @@ def test_copied_data_is_told_from_a_changed_address(on_disk, others, owner):
 
 
 def test_cluster_without_a_write_is_younger_even_if_it_has_other_addresses():
-    original, blank = History((stopped(0, old(0)),)), History((stopped(7, new(7, [7], revision=1, cluster=7)),))
-    assert blank.is_younger(original)
-    assert not original.is_younger(blank)
-    assert not blank.is_younger(blank)
+    original, blank = history_of(stopped(0, old(0))), history_of(stopped(7, new(7, [7], revision=1, cluster=7)))
+    assert is_younger(blank, original, HostComparison())
+    assert not is_younger(original, blank, HostComparison())
+    assert not is_younger(blank, blank, HostComparison())

@@ -8,7 +8,8 @@ import pytest
 
 from requorum.common.decisions import Decisions
 from requorum.etcd.storage.data_dir import Crash, unreadable
-from requorum.hosts.diagnosis.assessment.capabilities import Capabilities, Shortfall
+from requorum.etcd.survival.comparison import Shortfall
+from requorum.hosts.diagnosis.assessment.capabilities import Capabilities
 from requorum.hosts.diagnosis.hazards.deleted_data import processes_to_save
 from requorum.hosts.diagnosis.verdict.diagnose import diagnose
 from requorum.hosts.facts.machine.activity import State

@@ -1,24 +1,29 @@
-"""A quorum that emptied kubeadm nodes have restored is given up only if the survivor has all that it acknowledged."""
+"""A quorum that emptied members have restored is given up only if the survivor has all that it acknowledged."""
 
 from __future__ import annotations
 
 from dataclasses import replace
+from unittest.mock import Mock
 
 import pytest
 
 from requorum.hosts.diagnosis.assessment.rejoined import find_rejoined_voters, is_about_to_serve
+from requorum.hosts.diagnosis.verdict.diagnose import diagnose
+from requorum.hosts.recovery.joins.stale_members import check_no_data_returned
 from tests.unit.builders import (
     CRASHED,
     FIVE,
     STARTING,
     data,
     emptied,
+    inventory,
     machine,
     members,
     name,
     names,
     recovery_marker,
     stopped,
+    survey,
 )
 from tests.unit.hosts.diagnosis.assessment.kubeadm_nodes import kubeadm
 
@@ -42,10 +47,12 @@ def voter(n=2, listed=None, **more):
         ([survivor(), voter(commit=100)], names(2)),
         ([survivor(marker=recovery_marker()), voter()], names(2)),
         ([survivor(members(*FIVE)), voter(1, members(*FIVE)), voter(2, members(*FIVE))], names(1, 2)),
+        ([survivor(), voter(1), voter(2)], names(1, 2)),
+        ([stopped(0, survivor().data), voter()], names(2)),
     ],
-    ids=["one of three", "all committed", "resumed recovery", "two of five"],
+    ids=["one of three", "all committed", "resumed recovery", "two of five", "two of three", "without Kubernetes"],
 )
-def test_voters_that_need_the_survivor_for_a_quorum_are_found(hosts, rejoined):
+def test_voters_whose_writes_the_survivor_has_are_found(hosts, rejoined):
     found = find_rejoined_voters(hosts)
     assert (found.survivor.name, tuple(facts.name for facts in found.hosts)) == (name(0), rejoined)
 
@@ -53,7 +60,7 @@ def test_voters_that_need_the_survivor_for_a_quorum_are_found(hosts, rejoined):
 @pytest.mark.parametrize(
     "hosts",
     [
-        pytest.param([survivor(), voter(1), voter(2)], id="they are a quorum by themselves"),
+        pytest.param([survivor(), voter(1), voter(2, last=(3, 101), commit=101)], id="they have committed alone"),
         pytest.param([survivor(members(0, 2)), voter(2, members(0, 2))], id="second member of a new cluster"),
         pytest.param([survivor(members(0, 1, 2, 3, learners=[2])), voter()], id="learner"),
         pytest.param([survivor(), voter(cluster=7)], id="other cluster"),
@@ -64,11 +71,21 @@ def test_voters_that_need_the_survivor_for_a_quorum_are_found(hosts, rejoined):
         pytest.param([survivor(), stopped(1), voter()], id="two members have kept their data"),
         pytest.param([survivor(error="bad"), voter()], id="damaged survivor"),
         pytest.param([survivor(marker=replace(recovery_marker(), forces=False)), voter()], id="recovery with quorum"),
-        pytest.param([stopped(0, survivor().data), voter()], id="not a control plane"),
     ],
 )
 def test_any_other_quorum_is_not_given_up(hosts):
     assert find_rejoined_voters(hosts) is None
+
+
+@pytest.mark.parametrize(("last", "codes"), [(100, []), (101, ["verdict-changed"])])
+def test_two_rejoined_voters_are_compared_again_before_the_forced_start(last, codes):
+    def diagnosed(commit):
+        return diagnose(
+            inventory(), survey(survivor(), kubeadm(voter(1)), kubeadm(voter(2, last=(3, commit), commit=commit)))
+        )
+
+    cluster = Mock(reached=[], diagnosis=diagnosed(100), diagnose_again=lambda: diagnosed(last))
+    assert [problem.code for problem in check_no_data_returned(cluster)] == codes
 
 
 @pytest.mark.parametrize(("state", "expected"), [(STARTING, True), (CRASHED, False)])

@@ -10,7 +10,8 @@ import pytest
 
 from requorum.common.decisions import Decisions
 from requorum.etcd.storage.data_dir import Crash, DataDir, unreadable
-from requorum.hosts.diagnosis.assessment.capabilities import REPLACE, Shortfall
+from requorum.etcd.survival.comparison import Shortfall
+from requorum.hosts.diagnosis.assessment.capabilities import REPLACE
 from requorum.hosts.diagnosis.assessment.hosts import CRASHES
 from requorum.hosts.diagnosis.assessment.versions import DIFFERS, NOT_COMPARED, find_disagreement
 from requorum.hosts.diagnosis.verdict.diagnose import diagnose

@@ -16,6 +16,7 @@ from zlib import crc32
 import pytest
 
 from requorum.common.problems import Problem
+from requorum.common.trial import forbid_in_trial
 from requorum.etcd.api.responses import Api, Hash, Member, MemberList, Status
 from requorum.etcd.storage.auth_store import AuthStore
 from requorum.etcd.storage.backend import Alarm, Db
@@ -115,7 +116,7 @@ def fake_hosts(world: World, markers: Mapping[str, Marker] | None = None) -> Ite
         (members._Members, "_hashes", lambda _, names, at: {name: fake.hash(name, at) for name in names}),
         (members._Members, "_differing_pages", lambda _, two, at: ({n: fake.records(n, at[n]) for n in two}, True)),
         (surveyor, "read_database", lambda remote, snap, reader: fake.database(remote.name)),
-        (usage, "read_database", lambda remote, snap, reader: fake.data(remote.name).db),
+        (usage, "read_busy_database", lambda remote, snap: fake.data(remote.name).db),
         (quota, "has_started_since_edit", lambda remote, facts: False),
         (patroni, "_read_clusters", lambda remote, facts: ()),
         (search, "search_backups", lambda *_: []),
@@ -418,4 +419,5 @@ def _unexpected(remote: Remote, what: object, *args: object, **options: object) 
 
 
 def _nothing_to_replay(*_: object) -> None:
+    forbid_in_trial()
     raise SnapshotError(Problem("nothing-to-replay", "", "The fake hosts have no files to salvage."))

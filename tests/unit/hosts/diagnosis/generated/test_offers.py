@@ -5,6 +5,7 @@ These hosts have no files, so a command is followed only until a salvage begins.
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterator
 
 import pytest
@@ -27,16 +28,17 @@ from tests.unit.hosts.diagnosis.generated.properties import (
     source_of,
     states,
 )
-from tests.unit.safeguards.offers import Command, Offer, find_offers
+from tests.unit.safeguards.offers import Offer, find_offers
+from tests.unit.safeguards.terminal import read_decisions
 
 
 def follow_offers(world: World) -> Iterator[tuple[Offer, Outcome]]:
     """Yield each offer of the first refusal, with the outcome of its command and of the one that is printed next."""
     first = recover(world.state, UNDECIDED)
     for problem in first.problems:
-        for offer in find_offers(problem.remedy, Command(UNDECIDED)):
-            if not offer.command.to_revision:
-                yield offer, follow(world, recover(world.state, offer.command.flags))
+        for offer in find_offers(problem.remedy, ""):
+            if not re.search("--restore|--to-revision|--rescue", offer.command):
+                yield offer, follow(world, recover(world.state, read_decisions(offer.command)))
 
 
 def no_offer_is_a_dead_end(world: World) -> Violations:

@@ -31,7 +31,7 @@ from tests.unit.builders import (
 from tests.unit.hosts.diagnosis.hazards.deleted_files import DELETED, MEMBER, gone, with_open_files
 from tests.unit.hosts.diagnosis.messages import advice, codes, text
 from tests.unit.hosts.diagnosis.observed_members import DOCKER
-from tests.unit.hosts.launchers.runtimes.data_only_hosts import in_container
+from tests.unit.hosts.runtimes.data_only_hosts import in_container
 
 MOVED = (OpenFile(13, "/var/lib/etcd/old/wal/0-0.wal"), OpenFile(9, "/var/lib/etcd/old/snap/db"))
 HIDDEN = (OpenFile(9, f"{MEMBER}/snap/db (not seen from the host)"),)

@@ -40,7 +40,7 @@ from tests.unit.hosts.diagnosis.hazards.nearby_copies import BAK, near, wal_data
 from tests.unit.hosts.diagnosis.messages import codes, proof
 from tests.unit.hosts.diagnosis.observed_members import DOCKER
 from tests.unit.hosts.facts.samples import VERSIONS, Sample
-from tests.unit.hosts.launchers.runtimes.data_only_hosts import in_container
+from tests.unit.hosts.runtimes.data_only_hosts import in_container
 
 
 def database_only(revision: int) -> HostFacts:
@@ -318,6 +318,13 @@ def test_a_copy_that_could_not_be_fetched_is_neither_given_up_nor_called_useless
     assert (problem.code, problem.decisions) == ("misplaced-data", Decisions())
     assert "may have writes that no member has" in problem.summary
     assert "could not be fetched" in problem.remedy
+
+
+def test_another_members_copy_can_be_examined_with_a_whole_command():
+    copies = (NearbyData(BAK, data(2)),)
+    problem = found(replace(near(BAK), nearby_data=copies)).problems[-1]
+    commands = [line for line in problem.remedy.splitlines() if line.startswith("  ")]
+    assert f"--restore {name(1)}:{BAK}/snap/db" in commands[-1]
 
 
 def test_a_database_without_a_wal_is_reported_if_no_member_has_data():

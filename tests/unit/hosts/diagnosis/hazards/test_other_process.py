@@ -16,8 +16,22 @@ from requorum.hosts.diagnosis.verdict.diagnose import diagnose
 from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.facts.member_process import is_other_etcd
 from requorum.hosts.launchers.facts.process import OpenFile, Process
+from requorum.hosts.survey.responder import with_own_response
 from requorum.remote.probes.ports import LISTENERS, Listener, parse_listeners
-from tests.unit.builders import healthy, inventory, machine, name, process, stopped, survey
+from tests.unit.builders import (
+    CLUSTER,
+    data,
+    healthy,
+    healthy_api,
+    inventory,
+    machine,
+    members,
+    name,
+    parse_conf,
+    process,
+    stopped,
+    survey,
+)
 from tests.unit.hosts.diagnosis.messages import codes, text
 from tests.unit.pods import container_unit
 
@@ -73,6 +87,38 @@ def test_response_of_another_etcd_is_discarded() -> None:
     other = etcd("", "/root/default.etcd")
     assert not without_foreign_response(replace(healthy(2), processes=(other,))).api.is_healthy
     assert without_foreign_response(replace(healthy(2), processes=(other, process()))).api.is_healthy
+
+
+def test_response_is_discarded_if_another_etcd_has_the_port() -> None:
+    host = running(etcd("", "/root/default.etcd"), process())
+    assert without_foreign_response(replace(host, api=healthy(2).api)).api.status is None
+
+
+@pytest.mark.parametrize("is_launcher_running", [False, True])
+def test_default_name_counts_only_while_the_launcher_runs(is_launcher_running: bool) -> None:
+    host = healthy(2) if is_launcher_running else stopped(2)
+    host = replace(host, conf=parse_conf("ETCD_DATA_DIR=/kv\n"))
+    assert is_other_etcd(host, etcd("--data-dir /srv/other", "/srv/other")) is not is_launcher_running
+
+
+def behind_proxy(cluster: int) -> HostFacts:
+    """Return host 2 with the answer of a cluster that lists neither its name nor its peer URL."""
+    host = machine(2, listeners=(Listener(2379, 7, "haproxy"),))
+    return with_own_response(
+        replace(healthy(2), api=healthy_api(7, members(7), cluster=cluster), machine=host), lambda _: data(2)
+    )
+
+
+def test_answer_of_another_cluster_is_named_with_the_holder_of_the_port() -> None:
+    host = replace(behind_proxy(0xABC), data=data(2))
+    diagnosis = diagnose(inventory(), survey(healthy(0), healthy(1), host))
+    assert codes(diagnosis) == [("port-in-use", name(2))]
+    assert "cluster abc answers" in text(diagnosis)
+    assert "Process 7 (haproxy) has port 2379" in text(diagnosis)
+
+
+def test_answer_that_fits_the_data_counts_behind_a_proxy() -> None:
+    assert behind_proxy(CLUSTER).api.is_healthy
 
 
 def test_any_program_on_the_port_is_named() -> None:

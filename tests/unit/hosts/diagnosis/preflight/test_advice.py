@@ -12,7 +12,7 @@ from requorum.hosts.diagnosis.preflight.hosts import advise_unforcing, check_hos
 from requorum.hosts.diagnosis.preflight.start_failures import advise_release, check_peer_listener
 from requorum.hosts.facts.host import HostFacts
 from tests.unit.builders import conf, emptied, healthy, leaderless, machine, name, process
-from tests.unit.hosts.launchers.runtimes.kubeadm_hosts import configured
+from tests.unit.hosts.runtimes.kubeadm_hosts import configured
 
 ADDRESS = "192.0.2.1"
 URL = f"http://{ADDRESS}:2380"

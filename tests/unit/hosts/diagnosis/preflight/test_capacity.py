@@ -42,7 +42,7 @@ from tests.unit.builders import (
 )
 from tests.unit.etcd import units
 from tests.unit.hosts.diagnosis.preflight.sized_members import GIB, of_size, with_quota
-from tests.unit.hosts.launchers.runtimes.data_only_hosts import in_container
+from tests.unit.hosts.runtimes.data_only_hosts import in_container
 
 
 def raised(kind: str = "NOSPACE") -> DataDir:

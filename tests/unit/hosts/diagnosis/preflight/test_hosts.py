@@ -127,7 +127,7 @@ def test_an_assumed_outage_requires_what_a_healthy_survivor_does_not_need_today(
         ),
         (
             replace(FIT, conf=conf(0, ETCD_WAL_DIR="/wal")),
-            "its WAL to another directory than its settings specify: /wal",
+            "but its settings specify /wal",
             "wal-dir-mismatch",
         ),
         (

@@ -130,8 +130,9 @@ def test_an_images_restore_tool_is_the_one_that_was_run(
     assert (restore_tool_version(host), codes(check_restore_tool(host, bumps=True))) == (tool, problems)
     assumed = having(host, etcdutl_version="", tools_assumed=True)
     host, assumed = (replace(f, machine=replace(f.machine, missing=("ip",))) for f in (host, assumed))  # no sandbox
-    assert codes(check_image_version(host, assumed, joins=False, restores=True)) == problems
-    assert codes(check_image_version(host, assumed, joins=False)) == (["version-found-late"] if problems else [])
+    # A survivor is bumped with any restore tool, however old.
+    assert codes(check_image_version(host, assumed, joins=False, restores=True)) == ([] if tool else problems)
+    assert codes(check_image_version(host, assumed, joins=False)) == ([] if tool else ["version-found-late"])
 
 
 @pytest.fixture

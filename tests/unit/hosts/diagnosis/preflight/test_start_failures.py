@@ -16,7 +16,7 @@ from requorum.hosts.facts.network.peers import Outcome
 from tests.unit.builders import conf, data, healthy, leaderless, name, names, peer, stopped
 from tests.unit.hosts.diagnosis.preflight.certified_hosts import host, leaf
 from tests.unit.hosts.diagnosis.verdict.leaderless_members import running
-from tests.unit.hosts.launchers.runtimes.data_only_hosts import in_container
+from tests.unit.hosts.runtimes.data_only_hosts import in_container
 from tests.unit.made_certificates import OTHER
 
 ON_LOOPBACK = conf(0, ETCD_LISTEN_PEER_URLS="http://127.0.0.1:2380")

@@ -8,7 +8,8 @@ import pytest
 
 from requorum.common.decisions import Decisions
 from requorum.etcd.storage.wal.conf_change import ConfChange
-from requorum.hosts.diagnosis.assessment.capabilities import Capabilities, Shortfall
+from requorum.etcd.survival.comparison import Shortfall
+from requorum.hosts.diagnosis.assessment.capabilities import Capabilities
 from requorum.hosts.diagnosis.assessment.hosts import BOOTSTRAPPED, OTHER_HISTORY
 from requorum.hosts.diagnosis.hazards.misplaced_data import COPY_PREFIX
 from requorum.hosts.diagnosis.preflight.stopped import START

@@ -79,7 +79,7 @@ def rollback_problems(run: Run) -> tuple[Problem, ...]:
     old = run.current_diagnosis.stale_members
     hosts = [
         replace(facts, marker=marker_for(facts, run.marker, removed=name in old, lost=run.has_lost_marker(name)))
-        if name in run.hosts("touched")
+        if name in run.hosts("affected")
         else facts
         for name, facts in run.reached.items()
     ]

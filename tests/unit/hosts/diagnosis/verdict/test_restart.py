@@ -13,7 +13,6 @@ from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.facts.marker import Marker
 from requorum.hosts.facts.state.ending import Ending
 from requorum.hosts.procedures.registry import capabilities_of, uncorrected
-from requorum.hosts.procedures.start.procedure import StartRepair
 from requorum.run.verdict import Verdict
 from tests.unit.builders import (
     data,
@@ -130,12 +129,6 @@ def test_owner_is_corrected_for_a_forced_start() -> None:
 def test_members_that_return_before_the_forced_start_are_started() -> None:
     found = diagnosed(stopped(0, marker=recovery_marker()), stopped(1), stopped(2))
     assert (found.verdict, found.acts, found.to_start) == (Verdict.RESTARTABLE, True, names(0, 1, 2))
-
-
-def test_runbook_without_the_steps_refuses(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(StartRepair, "steps_file", "test_absent.py")
-    found = diagnosed(stopped(0), stopped(1), stopped(2))
-    assert (codes(found), found.repairs) == (["members-stopped"], ())
 
 
 def exiting_after_a_wait(n):

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from dataclasses import replace
+from typing import NoReturn
 
 import pytest
 
@@ -15,7 +16,10 @@ from requorum.hosts.diagnosis.preflight.start_failures import down_reasons
 from requorum.hosts.diagnosis.verdict.diagnose import diagnose
 from requorum.hosts.diagnosis.verdict.result import HostDiagnosis
 from requorum.hosts.facts.host import HostFacts
+from requorum.hosts.storage.member_data import read_settled
 from requorum.inventory.decisions import with_decisions
+from requorum.remote.errors import LoginShellError, RemoteError, SudoRefusedError
+from requorum.run.unknown import UnsurveyedError, as_unreachable
 from requorum.run.verdict import Verdict
 from tests.unit.builders import (
     FIVE,
@@ -252,7 +256,7 @@ def test_lost_host_that_listens_is_still_running() -> None:
 
 def test_lost_host_that_listens_is_not_removed_from_a_quorum() -> None:
     hosts = survey(hearing(healthy(0), 2), healthy(1), unreachable(2))
-    refused(diagnose(inventory(lost=[2]), hosts), Verdict.DEGRADED, "Its etcd is still running")
+    refused(diagnose(inventory(lost=[2]), hosts), Verdict.DEGRADED, "Its etcd may still be running")
 
 
 def test_unreadable_data_does_not_count_as_gone() -> None:
@@ -353,6 +357,24 @@ def test_data_that_was_not_read_is_neither_damaged_nor_gone(
     assert (found.removals, found.joiners) == ((), ())
 
 
+@pytest.mark.parametrize(("output", "is_disk"), [("dd: invalid flag", False), ("dd: Input/output error", True)])
+def test_a_failed_read_blames_the_disk_only_for_a_disk_error(output: str, is_disk: bool) -> None:
+    def read() -> NoReturn:
+        raise RemoteError(name(1), expected="the WAL", found=output, advice="Rerun.")
+
+    [problem] = diagnose(inventory(), survey(emptied(0), stopped(1, read_settled(read)), emptied(2))).problems
+    assert output in problem.summary
+    assert ("power the host off" in problem.remedy) is is_disk
+
+
+@pytest.mark.parametrize("kind", [LoginShellError, SudoRefusedError, UnsurveyedError])
+def test_a_host_whose_commands_fail_is_not_given_up(kind: type[RemoteError]) -> None:
+    unread_host = as_unreachable(name(1), kind(name(1), expected="an answer", found="exit code 1", advice="Fix it."))
+    diagnosis = diagnose(inventory(), survey(emptied(0), unread_host, emptied(2)))
+    assert codes(diagnosis) == [("host-unreachable", name(1))]
+    assert diagnosis.problems[0].remedy == "Fix it."
+
+
 def test_interrupted_forced_start_is_not_repeated_while_other_data_was_not_read() -> None:
     removals = tuple(ConfChange(100 + n, "remove", node(n), "", (), forced=True) for n in (1, 2))
     begun = data(0, members(0), last=(2, 102), changes=removals, removed=(node(1), node(2)))
@@ -369,7 +391,7 @@ def alarmed(n: int, alarm: str) -> HostFacts:
 
 def test_alarms_stop_the_run() -> None:
     full = diagnose(inventory(), survey(alarmed(0, "NOSPACE"), healthy(1), healthy(2)))
-    refused(full, Verdict.RESTARTABLE, "NOSPACE", "etcdctl alarm disarm")
+    refused(full, Verdict.RESTARTABLE, "NOSPACE", "To free space and disarm the alarm")
     corrupt = diagnose(inventory(), survey(alarmed(0, "CORRUPT"), healthy(1), healthy(2)))
     refused(corrupt, Verdict.UNPROVEN, "members had different data")
     assert [one.code for one in corrupt.problems] == ["alarm-corrupt"]

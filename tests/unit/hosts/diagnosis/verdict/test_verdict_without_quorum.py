@@ -4,15 +4,19 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from dataclasses import replace
+from datetime import timedelta
 from functools import partial
 
 import pytest
 
+from requorum.common.decisions import Decisions
 from requorum.etcd.api.responses import Member
 from requorum.etcd.storage.data_dir import unreadable
 from requorum.etcd.storage.wal.conf_change import ConfChange
 from requorum.hosts.diagnosis.verdict.diagnose import diagnose
 from requorum.hosts.facts.host import HostFacts
+from requorum.hosts.facts.machine.running import FailedUrl, RunningEtcd
+from requorum.hosts.facts.network.peers import Outcome
 from requorum.inventory import Inventory
 from requorum.run.loss import Unread
 from requorum.run.unknown import UnreachableHost
@@ -20,6 +24,7 @@ from requorum.run.verdict import Verdict
 from tests.unit.builders import (
     FIVE,
     THREE,
+    conf,
     data,
     emptied,
     facts,
@@ -36,8 +41,9 @@ from tests.unit.builders import (
     survey,
     unreachable,
 )
-from tests.unit.hosts.diagnosis.choices import assert_choice, keeping
+from tests.unit.hosts.diagnosis.choices import assert_choice, decided, keeping
 from tests.unit.hosts.diagnosis.messages import advice, codes, proof, with_starts
+from tests.unit.made_certificates import CONF, NOW, certificate, files
 
 
 def test_lost_when_two_of_three_are_emptied() -> None:
@@ -59,6 +65,34 @@ def test_forced_start_that_elected_no_leader_is_repeated(committed: int, verdict
     found = diagnose(inventory(), survey(stopped(0, alone, marker=recovery_marker()), *others))
     assert (found.verdict, found.survivor, found.acts) == (verdict, name(0), True)
     assert (f"The forced start of {name(0)} elected no leader" in proof(found)) == (verdict is Verdict.LOST)
+
+
+def test_first_force_of_the_only_member_is_no_repetition_and_loses_nothing() -> None:
+    """Its member list looks like that of an interrupted force, but no voter was dropped from it."""
+    only_member = leaderless(0, data(0, members(0)))
+    diagnosis = decided(survey(only_member), Decisions(survivor=name(0)))
+    assert (diagnosis.verdict, diagnosis.acts) == (Verdict.LOST, True)
+    assert diagnosis.possible_loss.unread is Unread.ALL_READ
+    assert not diagnosis.possible_loss.is_forced_again
+    assert "has to be repeated" not in proof(diagnosis)
+
+
+@pytest.mark.parametrize(("days_valid", "code"), [(5, "certificate-expired"), (365, "client-url-not-serving")])
+def test_a_quorum_that_rejects_its_clients_is_explained_by_an_expired_certificate(days_valid: int, code: str) -> None:
+    """The peers keep their old connections. Advice about the client URL would not bring the clients back."""
+    hosts = []
+    for number in THREE:
+        address = f"10.0.0.{10 + number}"
+        url = f"https://{address}:2379"
+        settings = conf(number, **CONF, ETCD_ADVERTISE_CLIENT_URLS=url)
+        leaf = certificate("leaf", names=[address], begins=NOW - timedelta(days=10), days=days_valid)
+        running = RunningEtcd(
+            committing_urls=("http://127.0.0.1:2381",), failed_urls=(FailedUrl(url, Outcome.REJECTED),)
+        )
+        hosts.append(replace(leaderless(number), conf=settings, certificates=files(leaf), running=running))
+    diagnosis = diagnose(inventory(), survey(*hosts))
+    assert (diagnosis.verdict, diagnosis.acts) == (Verdict.DEGRADED, False)
+    assert set(codes(diagnosis)) == {(code, host) for host in names(*THREE)}
 
 
 @pytest.mark.parametrize("back", [unreachable(2), unreachable(2, alive=True)], ids=["not declared lost", "login fails"])

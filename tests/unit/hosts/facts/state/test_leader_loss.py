@@ -11,6 +11,7 @@ import pytest
 
 from requorum.hosts.facts.state import service_log
 from requorum.offline.logs.contact import find_leader_loss, parse_contact
+from requorum.offline.logs.scan import scan
 
 RECORDED = Path(__file__).parents[1] / "recorded" / "hosts"
 AT = datetime(2026, 11, 25, 9, 12, 3, tzinfo=timezone.utc).timestamp()
@@ -65,3 +66,24 @@ def test_newest_line_counts(tmp_path) -> None:  # type: ignore[no-untyped-def]
         env={"PATH": f"{tmp_path}:/usr/bin:/bin"},
     )
     assert find_leader_loss(parse_contact(output.stdout)) == AT
+
+
+def test_the_election_of_the_temporary_etcd_of_k3s_is_not_the_members() -> None:
+    def log(*messages: str) -> str:
+        return "".join(f"2026-11-25T09:12:03+0000 h k3s[26]: {message}\n" for message in messages)
+
+    def has_no_leader(text: str) -> bool:
+        return any(found.situation.name == "no-leader" and not found.has_ended for found in scan([text.encode()]))
+
+    elected = "raft.node: 8e9 elected leader 8e9 at term 3"
+    restarted = log(
+        "raft.node: 8e9 lost leader 91b at term 2",
+        "etcdserver: no leader",
+        "Starting temporary etcd to reconcile with datastore",
+        elected,
+        "Reconciling bootstrap data between datastore and disk",
+    )
+    assert find_leader_loss(parse_contact(restarted)) == AT
+    assert has_no_leader(restarted)
+    assert find_leader_loss(parse_contact(restarted + log(elected))) is None
+    assert not has_no_leader(restarted + log(elected))

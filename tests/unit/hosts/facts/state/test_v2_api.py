@@ -193,3 +193,19 @@ def test_an_etcdctl_that_ended_with_its_container_is_not_judged(tmp_path: Path, 
     stand_in(tmp_path, "systemctl", "exit 0")
     found = v2_api.parse(LocalShell(tmp_path).run(v2_api.COMMAND, seconds=20).stdout)
     assert (found.there, found.supports_v2) == (is_there, False)
+
+
+@pytest.mark.parametrize(
+    ("version", "v3_exit", "asks_v2"), [("3.5.16", 0, False), ("3.5.16", 1, True), ("3.4.23", 0, True)]
+)
+def test_a_healthy_3_5_gets_no_v2_request_in_its_wal(tmp_path: Path, version: str, v3_exit: int, asks_v2: bool) -> None:
+    etcdctl = f"""case $* in
+        *status*) echo '[{{"Status":{{"version":"{version}","leader":7}}}}]' ;;
+        *'endpoint health'*) echo 'a is healthy: by v3'; exit {v3_exit} ;;
+        *cluster-health*) echo 'member a is healthy: by v2' ;;
+    esac"""
+    stand_in(tmp_path, "etcdctl", etcdctl)
+    script = v2_api.WITH_HEALTH_COMMAND.removesuffix("print_v2_api\n") + "print_v2_responses"
+    status = v2_api.parse(LocalShell(tmp_path).run(script, seconds=20).stdout)
+    assert status.has_quorum
+    assert ("by v2" in str(status.health)) == asks_v2

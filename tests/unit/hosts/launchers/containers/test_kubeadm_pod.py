@@ -18,8 +18,8 @@ from requorum.hosts.launchers.facts import preamble, service
 from requorum.hosts.launchers.facts.process import IS_RUNNING
 from requorum.hosts.launchers.facts.runtime import KUBELET, LOG, TOOL, RuntimeFacts
 from requorum.hosts.launchers.facts.service import Unit
-from requorum.hosts.launchers.runtimes.registry import parse_unit
-from requorum.hosts.launchers.runtimes.static_pod.kubelet import set_force
+from requorum.hosts.runtimes.registry import parse_unit
+from requorum.hosts.runtimes.static_pod.kubelet import set_force
 from requorum.offline.logs.contact import find_leader_loss, parse_contact
 from requorum.run.change import Change
 from tests.unit import builders as b
@@ -129,6 +129,15 @@ def test_node_that_was_reset_is_blank(host: FakeSystemdHost) -> None:
         True,
         True,
     )
+
+
+@pytest.mark.parametrize("has_login", [False, True])
+def test_a_copy_of_a_manifest_is_advised_only_if_the_kubelet_can_run_it(host: FakeSystemdHost, has_login: bool) -> None:
+    on(host, KUBEADM.directory).mkdir(parents=True)
+    if has_login:
+        host.write({"/etc/kubernetes/kubelet.conf": ""})
+    error = error_on(host)
+    assert ("copy another member's" in error.host_remedy, error.is_reset_node) == (has_login, not has_login)
 
 
 def test_damaged_manifest_is_reported_with_its_line(host: FakeSystemdHost) -> None:

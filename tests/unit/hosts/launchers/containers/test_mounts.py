@@ -19,7 +19,7 @@ from requorum.hosts.launchers.containers.manifest import ManifestError
 from requorum.hosts.launchers.containers.mounts import remapped_directories
 from requorum.hosts.launchers.facts.process import OpenFile
 from requorum.hosts.launchers.facts.runtime import MANIFEST
-from requorum.hosts.launchers.runtimes.registry import parse_unit
+from requorum.hosts.runtimes.registry import parse_unit
 from requorum.hosts.survey.surveyor import Surveyor
 from requorum.run.verdict import Verdict
 from tests.unit.builders import (

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from requorum.hosts.launchers.discovery.discover import discover
 from requorum.hosts.launchers.facts.discovery_errors import DiscoveryError
 from requorum.hosts.launchers.facts.resolve import Deployment
+from requorum.hosts.survey.discovery.discover import discover
 from tests.unit.etcd.units import flags, unit
 from tests.unit.hosts.facts.fake_systemd_host import FakeSystemdHost
 

@@ -10,12 +10,12 @@ import pytest
 
 from requorum.etcd.config.start_journal import find_last_start
 from requorum.hosts.facts.without_member import HostWithoutMember
-from requorum.hosts.launchers.discovery.discover import discover
 from requorum.hosts.launchers.facts.companions import find_for_definition
 from requorum.hosts.launchers.facts.discovery_errors import DiscoveryError
 from requorum.hosts.launchers.facts.observed import RECORD
 from requorum.hosts.launchers.kinds.supervisord import _quote_for_shell
-from requorum.hosts.procedures.companions import describe_companions
+from requorum.hosts.procedures.consequences import describe_companions
+from requorum.hosts.survey.discovery.discover import discover
 from requorum.inventory.model import Launching
 from requorum.run.description import NOT_BINDING
 from tests.unit.etcd.units import unit

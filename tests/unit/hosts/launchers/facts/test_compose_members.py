@@ -8,7 +8,7 @@ from types import SimpleNamespace
 import pytest
 
 from requorum.etcd.config.compose.project import Created, Project
-from requorum.hosts.launchers.containers.docker import Container
+from requorum.hosts.launchers.containers.docker import Container, members
 from requorum.hosts.launchers.facts.compose_members import check_single_member
 from requorum.remote.probes.files import Files
 from tests.unit.hosts.launchers.facts.foreign_hosts import service
@@ -30,7 +30,7 @@ def member(peer: str, published: int = 0, **keys: object) -> dict:
 
 def check(own: dict, other: dict, *containers: Container):
     files = Files(answers={"services": json.dumps({"services": {"a": own, "b": other}})})
-    found = SimpleNamespace(containers=containers, processes={}, files=files)
+    found = SimpleNamespace(member_containers=members(containers, ()), files=files)
     return check_single_member("host", found, Project("kv", "a", "/kv", ("/kv/compose.yaml",)))
 
 

@@ -10,14 +10,14 @@ from types import SimpleNamespace
 import pytest
 
 from requorum.hosts.launchers.containers.docker import Container
-from requorum.hosts.launchers.discovery.discover import discover
-from requorum.hosts.launchers.discovery.launchers import recognize
 from requorum.hosts.launchers.facts import discovery
 from requorum.hosts.launchers.facts.container_data import data_in_plain_container
 from requorum.hosts.launchers.facts.discovery_errors import DiscoveryError
 from requorum.hosts.launchers.facts.observed import RECORD, Launcher, ObservedSource, launcher_of
 from requorum.hosts.launchers.kinds.search import Clues
 from requorum.hosts.survey.describe import describe_commands
+from requorum.hosts.survey.discovery.discover import discover
+from requorum.hosts.survey.discovery.launchers import recognize
 from requorum.inventory.model import Launching
 from requorum.remote import RemoteError
 from tests.unit.etcd.units import CONF, OWN, flags, unit, variables

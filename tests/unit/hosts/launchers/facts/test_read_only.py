@@ -12,12 +12,12 @@ from requorum.hosts.diagnosis.preflight.hosts import _check_access
 from requorum.hosts.facts.machine import system
 from requorum.hosts.launchers.facts import service
 from requorum.hosts.launchers.facts.observed import RECORD, launcher_of
-from requorum.hosts.launchers.runtimes.registry import parse_unit
+from requorum.hosts.runtimes.registry import parse_unit
 from tests.unit.builders import facts
 from tests.unit.etcd.units import unit, variables
 from tests.unit.hosts.facts.fake_systemd_host import FakeSystemdHost
 from tests.unit.hosts.launchers.facts.discoveries import MEMBER, SYSTEM, found_on
-from tests.unit.hosts.launchers.runtimes.data_only_hosts import in_container
+from tests.unit.hosts.runtimes.data_only_hosts import in_container
 from tests.unit.local_shell import LocalShell, stand_in
 
 needs_root = pytest.mark.skipif(os.geteuid() != 0, reason="needs root: the test mounts file systems")

@@ -21,7 +21,7 @@ from requorum.hosts.launchers.containers.pod import Pod
 from requorum.hosts.launchers.facts import service
 from requorum.hosts.launchers.facts.runtime import ASIDE, MANIFEST, PARKED, PODS
 from requorum.hosts.launchers.facts.service import FENCE, MANAGER, Unit
-from requorum.hosts.launchers.runtimes.registry import parse_unit
+from requorum.hosts.runtimes.registry import parse_unit
 
 pytestmark = pytest.mark.always
 

@@ -16,7 +16,7 @@ from requorum.hosts.launchers.containers import pod as pod_facts
 from requorum.hosts.launchers.containers.manifest import ManifestError
 from requorum.hosts.launchers.facts import service
 from requorum.hosts.launchers.facts.runtime import ASIDE, MANIFEST, PARKED, RuntimeFacts
-from requorum.hosts.launchers.runtimes.registry import parse_unit
+from requorum.hosts.runtimes.registry import parse_unit
 from requorum.offline.logs.contact import find_leader_loss, parse_contact
 from tests.unit.builders import facts, parse_conf
 from tests.unit.hosts.launchers.facts.runtime_outputs import IMAGE, RUN, TEXTS, of_pod, of_unit

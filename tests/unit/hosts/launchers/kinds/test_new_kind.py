@@ -7,8 +7,7 @@ from pathlib import Path
 import pytest
 
 from requorum.etcd.config.model import EtcdConfig
-from requorum.hosts.launchers.advice import advise_edit
-from requorum.hosts.launchers.discovery.discover import discover
+from requorum.hosts.diagnosis.advice import advise_edit
 from requorum.hosts.launchers.facts.discovery import Discovered
 from requorum.hosts.launchers.facts.discovery_errors import DiscoveryError
 from requorum.hosts.launchers.facts.launcher_questions import answers_about
@@ -17,6 +16,7 @@ from requorum.hosts.launchers.facts.observed import Launcher, parse_record
 from requorum.hosts.launchers.kinds import registry
 from requorum.hosts.launchers.kinds.base import LauncherKind
 from requorum.hosts.launchers.kinds.search import Clues, Recognized, Search, read_definition
+from requorum.hosts.survey.discovery.discover import discover
 from requorum.inventory.model import Launching
 from tests.unit.builders import leaderless
 from tests.unit.etcd.units import flags, unit

@@ -20,9 +20,9 @@ from requorum.hosts.facts.marker import Marker
 from requorum.hosts.launchers.facts.container_engine import moved_tag
 from requorum.hosts.launchers.facts.runtime import ASIDE, MANIFEST, PARKED, PODS
 from requorum.hosts.launchers.facts.service import FENCE, FORCE
-from requorum.hosts.launchers.runtimes.container import Container
 from requorum.hosts.operations.marker import marker_for
 from requorum.hosts.procedures.abort.rules import plan_rollback, rollback_actions
+from requorum.hosts.runtimes.container import Container
 from requorum.run.unknown import UnreachableHost
 from tests.unit.builders import (
     STARTING,

@@ -149,7 +149,7 @@ def test_each_recipient_can_read_an_encrypted_backup(world: World, monkeypatch: 
     [backup] = world.backups
     assert (backup.damage(), list(temporary.iterdir())) == ([], [])
     readable = [path.name for path in backup.directory.iterdir() if not path.read_bytes().startswith(b"age-encryption")]
-    assert readable == ["manifest.json"]
+    assert sorted(readable) == [".gitignore", "manifest.json"]
     assert list(backup.manifest.missing) == [name(0)]
     assert [text for text in ("no route", "my comment") if text in backup.manifest.text()] == []
     for key in (age, ssh):

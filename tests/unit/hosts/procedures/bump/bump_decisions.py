@@ -15,6 +15,9 @@ from requorum.run.unknown import UnreachableHost
 from tests.unit.builders import recovery_marker, survey
 
 RECOVERY = recovery_marker().recovery
+NOW = "2027-01-01T00:00:00Z"
+CLOCK = 3_153_600_000_000
+"""The revision to which a bump leads at `NOW`, apart from the last five digits."""
 STAGING = f"openshift-backup-restore-{RECOVERY}-bump"
 
 
@@ -26,7 +29,7 @@ def current(facts: HostFacts, **machine: Any) -> HostFacts:
 
 def decided(tmp_path: Path, given: Inventory, *hosts: HostFacts | UnreachableHost, **etcd: Any) -> Run:
     given = replace(given, etcd=replace(given.etcd, **etcd))
-    run = Run("recovery", given, tmp_path, RECOVERY, "ada@desk", 1, (), survey(*hosts), recovery=RECOVERY)
+    run = Run("recovery", given, tmp_path, RECOVERY, "ada@desk", 1, (), survey(*hosts), recovery=RECOVERY, since=NOW)
     run.diagnosis = diagnose(given, run.survey)
     run.diagnosis = add_forced_bump(run)
     return run

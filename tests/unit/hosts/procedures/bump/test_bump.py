@@ -10,6 +10,7 @@ from typing import Any
 import pytest
 
 from requorum.api import operations
+from requorum.audit.plan_file import PlannedChange
 from requorum.etcd.bump import MARGIN, DatabaseBump, Reason
 from requorum.etcd.restore import Restore
 from requorum.etcd.storage.control_plane import has_kubernetes_write
@@ -25,6 +26,7 @@ from requorum.hosts.procedures.bump.rules import add_forced_bump
 from requorum.hosts.procedures.restore.preflight import _highest_revision
 from requorum.hosts.recovery.roles import Role
 from requorum.plugin.output import confirm
+from requorum.run.loss import MissingWrites
 from requorum.run.verdict import Verdict
 from runbook.test_stale_members import resumed_survivor
 from tests.unit.builders import (
@@ -44,7 +46,7 @@ from tests.unit.builders import (
 )
 from tests.unit.hosts.diagnosis.assessment.kubeadm_nodes import bare, kubeadm
 from tests.unit.hosts.diagnosis.assessment.two_clusters import serving
-from tests.unit.hosts.procedures.bump.bump_decisions import RECOVERY, STAGING, current, decided
+from tests.unit.hosts.procedures.bump.bump_decisions import CLOCK, RECOVERY, STAGING, current, decided
 
 ALONE = members(0)
 
@@ -100,19 +102,67 @@ def test_bump_follows_the_possible_loss(
     run = decided(tmp_path, inventory(count), survivor, *map(emptied, range(1, count)), **etcd)
     assert run.bump is not None
     assert (run.current_diagnosis.verdict, run.bump.reason) == (Verdict.LOST, reason)
-    assert ('"database_bump"' in run.marker.text()) == bool(run.hosts(Role.BUMPED)) == (reason is None)
+    assert (parse(run.marker.text()).any_bump is not None) == bool(run.hosts(Role.BUMPED)) == (reason is None)
     assert bool(run.client_manual_tasks()) == (reason is Reason.DISABLED)
-    # No API server was found, so one task or the other has to name them.
+    assert run.current_diagnosis.is_lossless == (count == 2 and "keep_tail" not in etcd)
+    # No API server was found, so a task has to name them.
     tasks = KubernetesPlatform(frozenset()).manual_tasks(run)
-    assert ("systemctl restart kube-apiserver" in "".join(tasks)) != (reason is Reason.DISABLED)
+    assert ("systemctl restart kube-apiserver" in "".join(tasks)) != (reason is Reason.NOTHING_LOST)
+
+
+@pytest.mark.parametrize(("missing", "method"), [((), DatabaseBump), (("ip",), Restore)], ids=["sandbox", "no sandbox"])
+def test_any_data_is_bumped_with_old_tools_too(tmp_path: Path, missing: tuple[str, ...], method: type) -> None:
+    survivor = replace(stopped(0), machine=replace(stopped(0).machine, missing=missing))
+    run = decided(tmp_path, inventory(), survivor, emptied(1), emptied(2))
+    assert (type(run.marker.any_bump), run.bump.amount, run.client_manual_tasks()) == (method, CLOCK, [])
+    [change] = operations.bump.stage(survivor, RECOVERY, run.marker.any_bump)
+    assert f"compacted revision by {CLOCK}" in change.describe()
+    assert "--bump-revision" not in change.describe()
+
+
+@pytest.mark.parametrize(("keep_tail", "method"), [(True, DatabaseBump), (False, Restore)])
+def test_discarded_entries_need_a_new_wal(tmp_path: Path, keep_tail: bool, method: type) -> None:
+    survivor = current(stopped(0, data(0, commit=90, consistent=90)))
+    run = decided(tmp_path, inventory(), survivor, emptied(1), emptied(2), keep_tail=keep_tail)
+    assert type(run.marker.any_bump) is method
+
+
+@pytest.mark.parametrize(("last_overwritten", "method"), [(102, DatabaseBump), (103, Restore)])
+def test_overwritten_entries_need_a_new_wal_until_others_have_passed_them(
+    tmp_path: Path, last_overwritten: int, method: type
+) -> None:
+    files = data(0, commit=100)
+    survivor = current(stopped(0, replace(files, log=replace(files.log, last_overwritten=last_overwritten))))
+    run = decided(tmp_path, inventory(), survivor, emptied(1), emptied(2))
+    assert type(run.marker.any_bump) is method
+
+
+def test_none_from_the_service_logs_needs_neither_a_bump_nor_a_restart(tmp_path: Path) -> None:
+    run = decided(tmp_path, inventory(), current(stopped(0)), emptied(1), emptied(2))
+    loss = run.current_diagnosis.possible_loss.with_missing(MissingWrites("It led to the end.", is_none=True))
+    run.diagnosis = replace(run.current_diagnosis, possible_loss=loss)
+    run.diagnosis = add_forced_bump(run)
+    assert run.current_diagnosis.loss.startswith("None.")
+    assert (run.bump.reason, run.marker.any_bump, run.client_manual_tasks()) == (Reason.NOTHING_LOST, None, [])
 
 
 @pytest.mark.parametrize(
-    "survivor",
-    [replace(stopped(0), machine=replace(stopped(0).machine, missing=("ip",))), current(stopped(0), data_free=1)],
-    ids=["old tools", "no room"],
+    ("planned", "reason"),
+    [
+        ("systemctl start etcd", Reason.NOT_APPROVED),
+        ("raise the copy's compacted revision by <amount>", None),
+        ("etcdutl snapshot restore db --bump-revision <amount> --mark-compacted", None),
+    ],
 )
-def test_true_that_cannot_be_honoured_is_refused(tmp_path: Path, survivor: HostFacts) -> None:
+def test_auto_does_what_a_stored_plan_has(tmp_path: Path, planned: str, reason: Reason | None) -> None:
+    run = decided(tmp_path, inventory(), current(stopped(0)), emptied(1), emptied(2))
+    run.is_bump_approved = PlannedChange("41.7", "Title", "step", name(0), [planned]).is_bump
+    run.diagnosis = add_forced_bump(run)
+    assert (run.bump.reason, bool(run.bump.task)) == (reason, reason is not None)
+
+
+def test_true_that_cannot_be_honoured_is_refused(tmp_path: Path) -> None:
+    survivor = current(stopped(0), data_free=1)
     found = decided(tmp_path, inventory(), survivor, emptied(1), emptied(2), bump_revision=True).current_diagnosis
     assert (found.acts, [problem.code for problem in found.problems]) == (False, ["bump-impossible"])
 
@@ -138,7 +188,7 @@ def test_auto_makes_no_new_ids_while_an_old_quorum_is_away(tmp_path, version, lo
     for shown in (" ".join(text for _, text in confirm._consequences(run)), " ".join(run.client_manual_tasks())):
         assert warning in shown
         assert ("writable cluster" in shown) == bool(warning)
-        assert ("every kubelet" in shown) == (run.marker.any_bump is None)
+        assert ("every client that watches" in shown) == (run.marker.any_bump is None)
 
 
 def test_restore_is_warned_about_too(restore_marker: Marker) -> None:
@@ -228,7 +278,7 @@ def test_interrupted_swap_is_finished(tmp_path: Path, marker: Marker, stage: str
 
 def test_bumped_survivor_is_not_bumped_again_and_old_data_is_stale(tmp_path: Path, marker: Marker) -> None:
     removed = tuple(m.id for m in members(1, 2) if marker.database_bump)
-    bumped = data(0, ALONE, cluster=cluster_of(marker), revision=MARGIN + 50, removed=removed)
+    bumped = data(0, ALONE, cluster=cluster_of(marker), revision=CLOCK + 500, removed=removed)
     survivor = forced(stopped(0, bumped, fenced=True), marker)
     run = decided(tmp_path, inventory(), survivor, stopped(1, fenced=True, marker=marker), stopped(2))
     found = run.current_diagnosis
@@ -241,7 +291,7 @@ def test_bumped_survivor_is_not_bumped_again_and_old_data_is_stale(tmp_path: Pat
 def test_bump_is_resumed_next_to_an_empty_control_plane(tmp_path: Path, stage: str, is_running: bool) -> None:
     """The bumped WAL no longer shows that the first node of kubeadm has bootstrapped since."""
     marker = decided(tmp_path, inventory(), emptied(0), emptied(1), restoring(stopped(2))).marker
-    bumped = data(2, members(2), cluster=cluster_of(marker), revision=MARGIN + 50)
+    bumped = data(2, members(2), cluster=cluster_of(marker), revision=CLOCK + 500)
     swapping = {"data_entries": (f"{STAGING}.staged",), "data_aside": frozenset({f"{RECOVERY}-before-bump"})}
     survivor = {
         "swapping": forced(emptied(2, STOPPED, fenced=True), marker, **swapping),
@@ -257,7 +307,7 @@ def test_bump_is_resumed_next_to_an_empty_control_plane(tmp_path: Path, stage: s
 def test_join_rollback_does_not_bump_again(tmp_path: Path, marker: Marker) -> None:
     two = members(0, 1)
     rolling_back = replace(marker, way_back=two[1].hex_id)
-    survivor = forced(stopped(0, data(0, two, cluster=cluster_of(marker), revision=MARGIN + 50)), rolling_back)
+    survivor = forced(stopped(0, data(0, two, cluster=cluster_of(marker), revision=CLOCK + 500)), rolling_back)
     run = decided(tmp_path, inventory(), survivor, emptied(1, STOPPED, marker=marker), emptied(2, STOPPED))
     assert (run.current_diagnosis.verdict, run.acts) == (Verdict.LOST, True)
     assert (run.hosts(Role.BUMPED), run.marker.any_bump) == ((), marker.any_bump)
@@ -268,7 +318,7 @@ def test_member_that_joined_after_the_bump_can_be_the_next_survivor(restore_mark
     marker = restore_marker
     old = tuple(line_of(m.id + 16, m.peer_urls, learner=False) for m in members(*THREE))
     lost = replace(emptied(0), forced_by=replace(marker, members=old))
-    joined = stopped(1, data(1, members(0, 1), cluster=cluster_of(marker), revision=MARGIN + 60))
+    joined = stopped(1, data(1, members(0, 1), cluster=cluster_of(marker), revision=CLOCK + 600))
     found = diagnose(inventory(lost=[2]), survey(lost, joined, unreachable(2)))
     assert (found.verdict, found.acts, found.survivor) == (Verdict.LOST, True, name(1))
 

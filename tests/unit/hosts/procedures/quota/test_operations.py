@@ -13,8 +13,9 @@ from requorum.hosts.procedures.quota import facts as usage
 from requorum.hosts.procedures.quota.operations import defragment
 from requorum.remote import Remote, RemoteError
 from requorum.run.change import ChangeFailedError
+from requorum.run.performance.turns import Turn
 from tests.unit.builders import healthy
-from tests.unit.hosts.launchers.runtimes.kubeadm_hosts import as_pod
+from tests.unit.hosts.runtimes.kubeadm_hosts import as_pod
 from tests.unit.kubeadm_manifest import MANIFEST
 from tests.unit.local_shell import LocalShell, stand_in
 
@@ -27,7 +28,7 @@ def restarts_during(directory: Path, manifest: str, defrag: str) -> int:
     log.touch()
     stand_in(directory, "etcdctl", f'case "$*" in *defrag) {defrag};; *compaction*) ;; *) exit 99;; esac')
     stand_in(directory, "systemctl", 'case $1 in try-restart) echo >> "$log";; reset-failed) ;; *) exit 99;; esac')
-    [change] = defragment(as_pod(healthy(0), manifest))
+    [change] = defragment(as_pod(healthy(0), manifest), Turn("etcd-0"))
     assert change.do(LocalShell(directory, variables={"log": str(log), "etcdctl_path": f"{directory}/etcdctl"}))
     return len(log.read_text())
 
@@ -48,7 +49,7 @@ def test_failed_defragmentation_is_reported(tmp_path: Path) -> None:
 
 def test_initial_delay_gives_a_running_pod_no_more_time() -> None:
     delayed = MANIFEST.replace("failureThreshold: 8", "failureThreshold: 8\n      initialDelaySeconds: 600")
-    assert "every 52 s" in defragment(as_pod(healthy(0), delayed))[0].describe()
+    assert "every 52 s" in defragment(as_pod(healthy(0), delayed), Turn("etcd-0"))[0].describe()
 
 
 def test_database_is_fetched_if_the_member_refuses_to_list_its_keys(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -135,3 +135,22 @@ def test_a_rescue_without_files_is_refused(tmp_path: Path) -> None:
     with FakeHosts(tmp_path).sources() as sources, pytest.raises(SnapshotError) as raised:
         sources.rescue()
     assert raised.value.problem.code == "nothing-to-rescue"
+
+
+@pytest.mark.parametrize(
+    ("peer_url", "is_taken"),
+    [("http://localhost:2380", False), ("http://etcd:2380", False), (f"http://{name(0)}:2380", True)],
+)
+def test_a_backup_is_taken_for_this_clusters_only_if_no_other_can_have_its_ids(
+    tmp_path: Path, peer_url: str, is_taken: bool
+) -> None:
+    hosts = hosts_with(tmp_path, puts(1, 5))
+    hosts.settings = {"ETCD_INITIAL_ADVERTISE_PEER_URLS": peer_url}
+    (backup := tmp_path / "backup/other/member/wal").mkdir(parents=True)
+    (backup / FIRST).write_bytes(puts(1, 20, key=b"x").content + ZEROS)
+    with hosts.sources() as sources:
+        assert [reach.timeline.last_revision for reach in sources.reachable()] == ([6, 21] if is_taken else [6])
+    if is_taken:
+        assert hosts.choose(15).key_count == 14
+    else:
+        assert hosts.refusal(15).code == "revision-unreachable"

@@ -6,9 +6,10 @@ from dataclasses import replace
 
 import pytest
 
+from requorum.common.times import parse_time
 from requorum.etcd.bump import MARGIN
 from requorum.etcd.identity import initial_cluster_id, initial_member_id
-from requorum.etcd.restore import Restore
+from requorum.etcd.restore import Restore, can_bump_on_restore
 from requorum.etcd.snapshot import Replayed, Snapshot
 from requorum.etcd.storage.data_dir import DataDir, unreadable
 from requorum.hosts.diagnosis.lineage import drop_finished_markers
@@ -20,7 +21,7 @@ from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.facts.machine.nearby_data import NearbyData
 from requorum.hosts.facts.restore import STAGING_PREFIX, Stage
 from requorum.hosts.facts.state.v2_api import V2
-from requorum.hosts.procedures.restore.preflight import bump_for_restore, check_restorable
+from requorum.hosts.procedures.restore.preflight import amount_for_restore, check_restorable, recall_bump
 from requorum.hosts.procedures.restore.rules import diagnose_restore
 from requorum.inventory import Inventory
 from requorum.run.unknown import UnreachableHost
@@ -42,6 +43,7 @@ from tests.unit.builders import (
     survey,
     unreachable,
 )
+from tests.unit.hosts.procedures.bump.bump_decisions import CLOCK, NOW
 from tests.unit.hosts.procedures.restore.restores import ALL, CORRUPT, RECOVERY, SNAPSHOT, TWO, marker_of
 
 OTHER = replace(SNAPSHOT, label="/backup/b.db", sha256="b" * 64)
@@ -352,23 +354,34 @@ def test_the_coordinator_is_no_duplicate_of_itself() -> None:
     assert check_restorable(emptied(0), [emptied(0)], emptied(0), SNAPSHOT, []) == []
 
 
-def test_the_bump_covers_an_earlier_one_and_is_fixed_once_begun() -> None:
-    kubernetes, tools = replace(SNAPSHOT, is_kubernetes=True), machine(0, etcdctl_version="3.4.27")
-    hosts = [replace(emptied(0), machine=tools, restored_by=marker_of(replace(ALL, bump=MARGIN)))]
-    assert bump_for_restore(inventory(), hosts, replace(ALL, token=""), kubernetes).amount == 2 * MARGIN
-    assert bump_for_restore(inventory(), hosts, replace(ALL, bump=5), kubernetes).amount == 5
-    assert bump_for_restore(inventory(), hosts, ALL, kubernetes).amount == 0
+@pytest.mark.parametrize("earlier", [0, MARGIN, 2 * CLOCK])
+def test_the_bump_exceeds_the_clock_and_any_recorded_bump(earlier: int) -> None:
+    hosts = [replace(emptied(0), restored_by=marker_of(replace(ALL, bump=earlier)))]
+    amount = amount_for_restore(hosts, SNAPSHOT, parse_time(NOW))
+    expected = earlier + MARGIN if earlier > CLOCK else CLOCK
+    assert expected <= SNAPSHOT.revision + amount < expected + 1000
 
 
-def test_clients_are_restarted_only_if_a_salvage_may_lose_writes() -> None:
-    def needs_restarts(snapshot: Snapshot, host: HostFacts, token: str = "") -> bool:
-        return bool(bump_for_restore(inventory(), [host], replace(ALL, token=token), snapshot).clients_to_restart)
-
+@pytest.mark.parametrize("lossless", [True, False])
+def test_the_bump_is_fixed_once_the_restore_has_begun(lossless: bool) -> None:
     whole = replace(SNAPSHOT, replayed=Replayed())
-    assert not needs_restarts(whole, emptied(0))
-    assert needs_restarts(SNAPSHOT, emptied(0))
-    assert needs_restarts(replace(SNAPSHOT, replayed=Replayed(losses=("The WAL is cut.",))), emptied(0))
-    assert needs_restarts(whole, at_revision(healthy(0), 40))
-    for lossless in (True, False):
-        resumed = replace(restored(0), marker=replace(marker_of(ALL), lossless=lossless))
-        assert needs_restarts(whole, resumed, ALL.token) != lossless
+    resumed = replace(restored(0), marker=replace(marker_of(ALL), lossless=lossless))
+    assert recall_bump([resumed], replace(ALL, bump=5), whole).amount == 5
+    unbumped = recall_bump([resumed], ALL, whole)
+    assert (unbumped.amount, bool(unbumped.task)) == (0, not lossless)
+    assert recall_bump([resumed, at_revision(healthy(1), 40)], ALL, whole).task
+
+
+@pytest.mark.parametrize(
+    ("tools", "revision", "expected"),
+    [
+        (["3.4.27", "3.5.10"], 30, True),
+        (["3.5.16", "3.4.23"], 30, False),
+        ([""], 30, False),
+        (["3.5.16"], CLOCK, False),
+    ],
+)
+def test_the_tools_bump_only_if_all_can_and_no_earlier_bump_is_undone(
+    tools: list[str], revision: int, expected: bool
+) -> None:
+    assert can_bump_on_restore(replace(SNAPSHOT, revision=revision, last_record=30), tools) is expected

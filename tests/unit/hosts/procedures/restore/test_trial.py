@@ -66,8 +66,7 @@ def distribute(hosts: list[FakeHost], mode: str = "recovery") -> tuple[list[tupl
     reached[name(2)] = replace(reached[name(2)], machine=machine(2, etcd_version="3.4.30"))
     run = SimpleNamespace(
         mode=mode,
-        bump=None,
-        current_diagnosis=SimpleNamespace(snapshot=snapshot),
+        current_diagnosis=SimpleNamespace(snapshot=snapshot, restore=None),
         reached=reached,
         remotes={host.name: host for host in hosts},
         hosts=lambda role: tuple(reached),

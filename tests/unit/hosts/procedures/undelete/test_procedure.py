@@ -47,10 +47,16 @@ def examine(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Examine:
     monkeypatch.setattr(Run, "inspect_hosts", lambda _: None)
     monkeypatch.setattr(LoginCheck, "run", lambda _: (False, []))
 
-    def examined(hosts: list[HostFacts], *prefixes: str, namespaces: tuple[str, ...] = (), **more: object) -> Run:
+    def examined(
+        hosts: list[HostFacts],
+        *prefixes: str,
+        namespaces: tuple[str, ...] = (),
+        keys: tuple[str, ...] = (),
+        **more: object,
+    ) -> Run:
         run = Run("plan", inventory(), tmp_path, "run", "ada@desk", os.getpid(), (), survey(*hosts), **more)
         run.platforms = platforms_for(inventory(), is_undelete=True)
-        run.request = Request(undelete=UndeleteRequest(prefixes, namespaces, revision=7))
+        run.request = Request(undelete=UndeleteRequest(prefixes, namespaces, revision=7, keys=keys))
         inspection.examine(run)
         return run
 
@@ -83,6 +89,12 @@ def test_a_compaction_neither_voids_a_plan_nor_forgets_the_first_backup(examine:
     run.approved_changes = frozenset(planned.describe().splitlines())
     [resumed] = Undelete(run).remember_backup(*arguments)
     assert (resumed.describe(), resumed.test()) == (planned.describe(), "true")
+
+
+def test_a_key_is_not_taken_for_a_prefix(examine: Examine) -> None:
+    assert codes(examine(HEALTHY, keys=("/a/",))) == ["undelete-no-match"]
+    run = examine(HEALTHY, keys=("/a/1",))
+    assert (run.folder / KEY_LIST).read_text() == '"/a/1"\tmissing\n'
 
 
 def test_every_prefix_must_match(examine: Examine) -> None:

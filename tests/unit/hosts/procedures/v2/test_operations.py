@@ -9,7 +9,6 @@ from pathlib import Path, PurePosixPath
 
 import pytest
 
-from requorum import api
 from requorum.common.problems import Problem
 from requorum.hosts.changes.fetch import FetchTree
 from requorum.hosts.diagnosis.preflight.hosts import SANDBOX_BYTES, check_host
@@ -166,8 +165,3 @@ def test_the_reason_for_a_missing_part_has_no_stack_trace(tmp_path: Path) -> Non
     script = f"part={tmp_path}\n{OPTIONAL}fail() {{ printf %s '{trace}' >&2; false; }}\noptional reasons backup fail"
     subprocess.run(["bash", "-c", script], check=False)
     assert (tmp_path / "reasons").read_text() == "backup: panic: no database\n"
-
-
-def test_released_steps_find_the_operations_among_the_backups() -> None:
-    assert api.operations.backup.back_up_v2 is back_up_v2
-    assert api.operations.backup.list_v2_keys is api.operations.v2.list_v2_keys

@@ -17,10 +17,11 @@ from requorum.audit.integrity.seal import describe
 from requorum.audit.journal.file import Journal
 from requorum.audit.journal.records import BackupVerified, ChangeEnded, Noted, StepEnded
 from requorum.audit.report.builder import build_report
+from requorum.common.fetched import POINTER, RUNS, CopyPlaces
 from requorum.hosts.changes.backup import CopyTree
 from requorum.hosts.changes.model import HostModel
 from requorum.hosts.operations.backup import Copy
-from requorum.hosts.plugin.fetching import finish_fetching
+from requorum.hosts.plugin.run_hooks import finish_fetching
 from requorum.hosts.recovery.backups import fetch as backup_fetch
 from requorum.hosts.recovery.backups.fetch import (
     BackgroundFetch,
@@ -70,8 +71,13 @@ class World:
         folder = self.root / "reports" / run
         folder.mkdir(parents=True)
         (folder / "journal.jsonl").touch()
+        working = self.root / RUNS / "prod" / run
+        working.parent.mkdir(parents=True, exist_ok=True)
+        places = CopyPlaces(working, working, is_encrypted=False)
+        (folder / POINTER).write_bytes(places.as_pointer(folder))
         return SimpleNamespace(
-            name=run, changes=True, recovery="r1", step="step", folder=folder, backup_folder=folder / "backup",
+            name=run, changes=True, recovery="r1", step="step", folder=folder, backup_folder=working,
+            copies=places, place_copies=lambda needed: None,
             journal=Journal(folder / "journal.jsonl"), remotes={HOST: self.host}, reached={HOST: healthy(0)},
             inventory=SimpleNamespace(
                 backup=SimpleNamespace(fetch=fetch, directory=PurePosixPath(self.root / "host")),
@@ -82,7 +88,9 @@ class World:
         )  # fmt: skip
 
     def executor(self, run: Any, model: HostModel | None = None) -> Executor:
-        return Executor({HOST: self.host}, run.journal, run.step, model=model, alive=lambda: True)
+        return Executor(
+            {HOST: self.host}, run.journal, run.step, model=model, alive=lambda: True, fetched=run.backup_folder
+        )
 
     def copy(self, run: Any, position: str = "2.9", content: str = "data") -> Path:
         place = self.root / "host" / f"etcd-data-{position}-r1"
@@ -104,7 +112,7 @@ class World:
         assert check_fetched(run) == []
         fetched = [one for one in records(run, BackupVerified) if one.copy]
         assert len(fetched) == len({one.copy for one in fetched})
-        assert all(describe(run.folder / one.copy) == one.sha256 for one in fetched)
+        assert all(describe(run.copies.path_of(one.copy)) == one.sha256 for one in fetched)
         return {one.copy: PurePosixPath(one.place).name for one in fetched}
 
 
@@ -161,12 +169,19 @@ def test_a_failure_in_the_background_fails_the_last_step(world: World) -> None:
     assert world.host.transfers == 1
     with pytest.raises(ChangeStoppedError, match="does not match the host's checksums: file"):
         world.finish(run)
-    assert not (run.folder / ARCHIVE).exists()
+    assert not (run.copies.path_of(ARCHIVE)).exists()
 
 
 def test_a_resumed_run_fetches_what_a_killed_one_copied(world: World) -> None:
     world.copy(world.run())
     assert world.finish(world.run("r2")) == {ARCHIVE: "etcd-data-2.9-r1"}
+
+
+def test_a_copy_of_an_earlier_run_is_never_redundant(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Its host may have joined since, with intact data."""
+    monkeypatch.setattr(backup_fetch, "is_redundant", lambda run, host, label: True)
+    world.copy(world.run(fetch=True))
+    assert world.finish(world.run("r2", fetch=True)) == {ARCHIVE: "etcd-data-2.9-r1"}
 
 
 def test_a_resumed_run_accounts_for_an_earlier_snapshot(world: World) -> None:
@@ -257,7 +272,7 @@ def test_the_report_lists_a_backup_once(world: World, fetch: object) -> None:
     run.journal.add(BackupVerified("step", HOST, str(place), "", "", "revision 7"))
     world.finish(run)
     [backup] = build_report(run.journal.entries()).backups
-    assert (backup.holds, backup.copy, backup.sha256) == ("revision 7", ARCHIVE, describe(run.folder / ARCHIVE))
+    assert (backup.holds, backup.copy, backup.sha256) == ("revision 7", ARCHIVE, describe(run.copies.path_of(ARCHIVE)))
 
 
 @pytest.mark.parametrize(

@@ -8,6 +8,8 @@ from dataclasses import replace
 import pytest
 
 from requorum.common.decisions import Decisions
+from requorum.etcd.storage.data_dir import DataDir
+from requorum.hosts.diagnosis.assessment.hosts import Assessment, DataStatus
 from requorum.hosts.diagnosis.verdict.result import HostDiagnosis
 from requorum.hosts.recovery.backups.redundancy import is_redundant
 from requorum.hosts.recovery.run import Run
@@ -19,7 +21,8 @@ from tests.unit.builders import inventory, name, stopped, survey
 def run(tmp_path):
     hosts = survey(*map(stopped, range(3)))
     run = Run("recovery", inventory(), tmp_path, "run", "ada@desk", os.getpid(), (), hosts)
-    run.diagnosis = HostDiagnosis(Verdict.RESTARTABLE, (), survivor=name(0), members=tuple(hosts))
+    own = tuple(Assessment(host, DataStatus.OWN) for host in hosts)
+    run.diagnosis = HostDiagnosis(Verdict.RESTARTABLE, (), survivor=name(0), members=tuple(hosts), assessments=own)
     return run
 
 
@@ -37,6 +40,19 @@ def test_the_inventory_can_ask_for_all(run, fetch):
 def test_a_copy_that_the_approved_plan_fetches_is_fetched(run):
     run.approved_changes = frozenset({f"fetch /backup/etcd-data-<recovery> to backup/{name(0)}-data.tar.gz"})
     assert [is_redundant(run, name(number), "data") for number in (0, 1)] == [False, True]
+
+
+def test_a_copy_of_unreadable_data_is_fetched(run):
+    """Data that `--lost` gives up is not assessed as faulty."""
+    damaged = replace(stopped(1), data=DataDir(None, None, "the database cannot be read"))
+    run.survey = survey(stopped(0), damaged, stopped(2))
+    assert [is_redundant(run, name(number), "data") for number in range(3)] == [True, False, True]
+
+
+@pytest.mark.parametrize("status", [status for status in DataStatus if status is not DataStatus.OWN])
+def test_a_copy_from_a_replaced_or_emptied_host_is_fetched(run, status):
+    run.diagnosis = replace(run.diagnosis, assessments=(Assessment(name(1), status),))
+    assert not is_redundant(run, name(1), "data")
 
 
 def test_all_are_fetched_if_writes_may_be_discarded(run):

@@ -9,11 +9,11 @@ from typing import Any, cast
 
 import pytest
 
-from requorum.api import Join, _full_joiner, _join
 from requorum.etcd.api.responses import Status
 from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.plugin import failed_join
 from requorum.hosts.recovery.joins.join import Learner
+from requorum.internal import Join, _join
 from requorum.remote import UnexpectedOutputError
 from requorum.run.change import Change
 from tests.unit.builders import conf, healthy, members, name, node
@@ -70,12 +70,13 @@ class FakeMember:
         self.sizes = sizes
         self.errors = errors
         self.quota = QUOTA
+        self.version = "3.4.23"
         self.surveyed = self.read_facts()
         self.applied: list[tuple[str, str]] = []
 
     @property
     def status(self) -> Status:
-        return Status(1, node(self.number), "3.4.23", node(0), 7, 2, 9, self.sizes[0], False, self.errors)
+        return Status(1, node(self.number), self.version, node(0), 7, 2, 9, self.sizes[0], False, self.errors)
 
     def read_facts(self, *names: str) -> HostFacts:
         facts = healthy(self.number, members(0, 2))
@@ -96,11 +97,11 @@ class FakeMember:
 
 @pytest.fixture(autouse=True)
 def without_waiting(monkeypatch: pytest.MonkeyPatch) -> None:
-    for module in (_full_joiner, failed_join):
+    for module in (_join, failed_join):
         monkeypatch.setattr(module, "becomes_true", lambda condition, timeout: condition())
         monkeypatch.setattr(module, "wait_until_writable", lambda etcd: None)
-    monkeypatch.setattr(_full_joiner, "wait_until_healthy", lambda etcd: None)
-    monkeypatch.setattr(_full_joiner, "note", lambda text: None)
+    monkeypatch.setattr(_join, "wait_until_healthy", lambda etcd: None)
+    monkeypatch.setattr(_join, "note", lambda text: None)
     monkeypatch.setattr(_join, "ClientHost", lambda run, host: SimpleNamespace(after_join=list))
 
 
@@ -134,6 +135,13 @@ def test_a_full_joiner_is_defragmented_after_its_promotion(
     sizes: list[int], errors: tuple[str, ...], expected: list[tuple[str, str]]
 ) -> None:
     assert promote(FakeMember(1, sizes, errors)) == expected
+
+
+@pytest.mark.parametrize(("version", "turns"), [("3.5.5", 1), ("3.5.6", 2)])
+def test_an_unsafe_version_is_defragmented_only_while_it_refuses_writes(version: str, turns: int) -> None:
+    joiner = FakeMember(1, [QUOTA, QUOTA - 1, 1000])
+    joiner.version = version
+    assert promote(joiner) == [PROMOTE, *[DEFRAGMENT] * turns, DISARM]
 
 
 def test_a_quota_that_the_run_has_raised_counts() -> None:

@@ -19,7 +19,7 @@ def cluster(*healthy: int, whole: bool = True) -> Cluster:
     def member(host: str) -> SimpleNamespace:
         return SimpleNamespace(name=host, is_healthy=lambda: host in names(*healthy))
 
-    run = SimpleNamespace(hosts={"whole": names(0, 1, 2)}.__getitem__)
+    run = SimpleNamespace(hosts={"final members": names(0, 1, 2)}.__getitem__)
     return cast("Cluster", SimpleNamespace(run=run, member=member, ends_complete=whole))
 
 

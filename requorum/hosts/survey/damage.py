@@ -1,0 +1,68 @@
+"""Find the damage in a member's database that only `inspect` sees, such as a value that differs from its WAL.
+
+Invariant: no member takes data that `inspect` calls damaged. Small data is inspected here, before the verdict is final.
+That would prolong the outage with large data, which `recovery/survivor_damage.py` inspects before the first join.
+"""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+from requorum.etcd.storage.errors import DataError
+from requorum.hosts.facts.host import HostFacts
+from requorum.hosts.storage import wal_cache
+from requorum.hosts.storage.member_data import fetch_database
+from requorum.offline.backups.snapshot_file import as_clause
+from requorum.remote import LocalDiskFullError, Remote, RemoteError, temp_directory
+
+SMALL_BYTES = 8 << 20
+"""A database and a WAL of this size together are fetched and inspected in a fraction of a second."""
+_ALL_SEGMENTS = 1 << 20
+
+
+def find_damage(remote: Remote, database: str, wal_dir: str, size: int = 0) -> str:
+    """Fetch a database and its whole WAL, and return what `inspect` finds wrong with the keys; empty if nothing.
+
+    `size` estimates the bytes in the WAL. Raises RemoteError, and DataError if the files do not arrive whole.
+    """
+    from requorum.offline.salvage.inspection.member import find_database_damage  # slow to import
+
+    with temp_directory() as directory:
+        image = fetch_database(remote, database, directory)  # This comes first, so that the WAL has all of its writes.
+        with wal_cache.segments(remote, wal_dir, _ALL_SEGMENTS, size, is_private=True) as (segments, _):
+            if not segments or not image.stat().st_size:  # An empty answer is neither damage nor a confirmation.
+                raise DataError(f"nothing has arrived of {database} or of {wal_dir}")
+            return find_database_damage(image, segments)
+
+
+def needs_early_inspection(facts: HostFacts) -> bool:
+    """Return whether a member that does not serve has data that seems intact, and is small enough to inspect at once."""
+    data = facts.data
+    if data is None or data.log is None or data.db is None:
+        return False
+    if data.is_damaged or data.unwritten or facts.database_damage is not None:
+        return False
+    full_segments = int(data.log.end.segment.partition("-")[0], 16)
+    return data.db.size + full_segments * wal_cache.SEGMENT_BYTES + data.log.end.offset <= SMALL_BYTES
+
+
+def inspect_member(remote: Remote, facts: HostFacts) -> HostFacts:
+    """Return a member's facts with the result of an inspection, if that succeeds. Raises LocalDiskFullError."""
+    database = f"{facts.conf.snap_dir}/db"
+    try:
+        damage = find_damage(remote, database, facts.conf.wal_dir)
+        if damage and facts.processes and damage != find_damage(remote, database, facts.conf.wal_dir):
+            return facts  # A file looks damaged in the middle of a write.
+    except LocalDiskFullError:
+        raise
+    except (RemoteError, DataError):
+        return facts  # The step before the first join tries again, when a failure no longer keeps the cluster down.
+    return with_damage(facts, damage)
+
+
+def with_damage(facts: HostFacts, damage: str) -> HostFacts:
+    """Return a member's facts with the result of `find_damage`."""
+    data = facts.data
+    if damage and data and not data.error:
+        data = replace(data, error=f"its database (member/snap/db) is damaged: {as_clause(damage)}")
+    return replace(facts, data=data, database_damage=damage)

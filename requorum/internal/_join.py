@@ -1,0 +1,133 @@
+"""Make one host a member, in every deployment and whatever an earlier run has left on it."""
+
+from __future__ import annotations
+
+from requorum.etcd.alarms import find_full_members, has_room
+from requorum.hosts.diagnosis.preflight.capacity import configured_quota, seconds_to_load
+from requorum.hosts.plugin.failed_join import roll_back_join
+from requorum.hosts.plugin.waiting import wait_until_healthy, wait_until_writable
+from requorum.hosts.procedures.certificates.fixture import Authority
+from requorum.hosts.procedures.quota.rules import check_file_fits
+from requorum.hosts.recovery.fixtures.client_host import ClientHost
+from requorum.hosts.recovery.fixtures.cluster import Cluster, EtcdMember
+from requorum.hosts.recovery.joins.join import Learner, showing_catch_up
+from requorum.hosts.recovery.roles import Role
+from requorum.internal import operations
+from requorum.internal._forced_start import force_copy_again
+from requorum.plugin.steps.assertions import require
+from requorum.plugin.steps.step import note
+from requorum.plugin.steps.waiting import becomes_true, wait_for
+from requorum.remote import UnexpectedOutputError
+from requorum.run.executor import Executor
+from requorum.run.performance.turns import plan_turn
+
+
+class Join:
+    """The operations that make one host a member, in the order of their use."""
+
+    def __init__(self, etcd: EtcdMember, cluster: Cluster, authority: Authority) -> None:
+        self.etcd = etcd
+        self.cluster = cluster
+        self.joiner = etcd.surveyed
+        self.survivor = cluster.survivor.surveyed
+        self.members = [cluster.member(name).surveyed for name in cluster.diagnosis.members]
+        self.has_final_certificates = cluster.is_outage_assumed and not authority.kinds(etcd)
+        """The cluster is healthy and already uses these certificates, so no earlier step would correct a fault."""
+
+    def add_learner(self, executor: Executor) -> None:
+        """Run `member add --learner`. A host that was an earlier run's survivor first gets its original WAL back."""
+        if self.joiner.machine.saved_segment:  # Read again, because a new member's WAL has been moved aside since.
+            executor.apply(operations.etcd.restore_wal_for_rejoin(self.etcd.read_facts("machine")))
+        executor.apply(operations.membership.add_learner(self.survivor, self.joiner, self.members))
+
+    def configure(self, executor: Executor) -> None:
+        """Tell the host about its cluster, through initial-cluster or a first WAL. Give etcd its directories."""
+        if self.etcd.name not in self.cluster.diagnosis.others:  # It was not fenced.
+            executor.apply(operations.etcd.stop_failing_pod(self.joiner))
+        executor.apply(operations.etcd.clear_leftover_force(self.joiner))
+        self.listed = self.cluster.survivor.read_facts("members")
+        executor.apply(operations.etcd.list_members_for_joiner(self.etcd.read_facts("conf"), self.listed))
+        executor.apply(operations.etcd.give_directories(self.joiner))
+
+    def unfence(self, executor: Executor) -> None:
+        """Allow etcd to start."""
+        executor.apply(operations.fence.unfence_host(self.joiner))
+
+    def start_and_catch_up(self, executor: Executor) -> None:
+        """Start etcd, and wait until it has the survivor's data. A cluster without learners adds the member only now."""
+        executor.apply(operations.membership.add_voter(self.survivor, self.joiner, self.members))
+        # The host's old data is out of use now, so no abort needs the record that it was once forced.
+        executor.apply(operations.marker.remove_force_marker(self.joiner, self.listed))
+        is_learner = any(
+            member.is_learner and set(member.peer_urls) == set(self.joiner.conf.peer_urls)
+            for member in self.listed.members
+        )
+        with showing_catch_up(self.cluster, self.etcd):
+            executor.apply(operations.etcd.start_joiner(self.joiner, self.survivor, is_learner=is_learner))
+            self.wait_until_ready()
+        if self.cluster.run.auth_enabled and (
+            restart := operations.etcd.load_received_auth(self.etcd.read_facts("unit", "process"), self.survivor)
+        ):
+            executor.apply(restart)
+            self.wait_until_ready()
+
+    def wait_until_ready(self) -> None:
+        """Wait until a learner can be promoted. Some services count as started before etcd is serving."""
+        wait_for(Learner(self.cluster, self.etcd).check_ready, [], timeout=30 + seconds_to_load(self.survivor))
+
+    def promote(self, executor: Executor) -> None:
+        """Run `member promote`, and start the host's clients of etcd. If they fail, their own steps try again."""
+        through = Learner(self.cluster, self.etcd).find_promoter()
+        executor.apply(operations.membership.promote(through, self.joiner, self.members))
+        shrink_if_full(self.etcd, self.cluster, executor)
+        executor.attempt(ClientHost(self.cluster.run, self.etcd.name).after_join())
+
+    def roll_back(self, executor: Executor) -> str:
+        """Remove and fence the member again. If it has cost the cluster its quorum, force the survivor once more."""
+        return roll_back_join(self.etcd, self.cluster, executor, lambda: force_copy_again(self.cluster))
+
+    @property
+    def needs_comparison(self) -> bool:
+        """Whether its data cannot wait for the final comparison. It may become the leader when the survivor restarts."""
+        return bool(self.cluster.run.hosts(Role.RESTARTED_LAST)) or not self.cluster.is_compared_next(self.etcd.name)
+
+
+_DEFRAGMENTATIONS = 3
+"""etcd compacts in the background, and a defragmentation that comes too early frees only a part of the space."""
+
+
+def shrink_if_full(etcd: EtcdMember, cluster: Cluster, executor: Executor) -> None:
+    """Defragment a new voter that has reached its quota, and disarm its alarm. A plan cannot foresee this.
+
+    A leader that has no Raft snapshot yet sends its whole WAL instead of its database. The new member repeats every write,
+    so its file grows as large as the cluster's has ever been. Its compactions free the pages, but do not shrink the file.
+    """
+    if cluster.run.mode != "recovery" or not _is_full(etcd, configured_quota(etcd.surveyed)):
+        return
+    facts = etcd.read_facts("conf")  # This run may have raised the quota.
+    quota = configured_quota(facts)
+    if not _is_full(etcd, quota):
+        return
+    note("Replaying the cluster's history has filled this member's quota, so it is defragmented.")
+    wait_until_healthy(etcd)
+    for _ in range(_DEFRAGMENTATIONS):
+        becomes_true(lambda: has_room(etcd.status.bytes_in_use, quota), timeout=5)
+        serving = {etcd.name: etcd.status, cluster.survivor.name: cluster.survivor.status}
+        turn = plan_turn(etcd.name, serving, is_outage=_is_full(etcd, quota))
+        if turn.obstacles:
+            break  # It is below its quota by now, and clients can write.
+        executor.apply(operations.space.defragment(etcd.read_facts("conf", "process", "api"), turn))
+        if has_room(etcd.status.db_bytes, quota):
+            break
+    require(check_file_fits(etcd.status.db_bytes, facts, quota))
+    executor.apply(operations.space.disarm(cluster.survivor.surveyed))
+    wait_until_writable(etcd)
+
+
+def _is_full(etcd: EtcdMember, quota: int) -> bool:
+    """Return whether the member has raised NOSPACE, or will do so at the next write."""
+    try:
+        status = etcd.status
+    except UnexpectedOutputError:
+        return False  # The step's postconditions report a member that does not respond.
+    return status.db_bytes >= quota or status.member_id in find_full_members(status.errors)

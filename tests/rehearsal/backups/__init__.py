@@ -1,0 +1,1 @@
+"""Backups, restores, the salvage and the undelete."""

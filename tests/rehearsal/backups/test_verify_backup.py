@@ -1,0 +1,43 @@
+"""`requorum verify -i` starts an encrypted backup from S3 in a sandbox, and leaves the cluster as it was."""
+
+from __future__ import annotations
+
+import json
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+from lab import checksums, writer
+from requorum.common.parsing.location import S3Url, parse_location
+from requorum.offline.backups.stores.s3_client import S3Client
+from tests.encrypted_backups import new_key
+from tests.rehearsal.conftest import Labs
+from tests.rehearsal.helpers.runbook_runs import HANGS, environment, written
+
+
+def requorum(*arguments: object) -> dict:
+    words = [sys.executable, "-m", "requorum", *map(str, arguments), "--json"]
+    return json.loads(
+        subprocess.run(words, env=environment(), stdout=subprocess.PIPE, timeout=HANGS, check=False).stdout
+    )
+
+
+@pytest.mark.parametrize("topology", ["external", "container"])
+def test_a_backup_is_started_in_a_sandbox(labs: Labs, s3_url: S3Url, tmp_path: Path, topology: str) -> None:
+    lab, key = labs(topology=topology, past=topology == "external"), tmp_path / "key"
+    written(lab, 20)
+    keys = len(writer.read_all(lab, lab.hosts[0]))
+    saved = requorum("backup", "-i", lab.inventory_path, "--to", s3_url, "--encrypt-to", new_key(key))
+    backup, before = parse_location(saved["directory"]), lab.checksums()
+    test = ("verify", backup, "-i", lab.inventory_path)
+    tested = requorum(*test, "--identity", key)
+    assert tested["exit"] == 0
+    assert f"{keys} keys at revision {saved['manifest']['revision']}" in tested["restored"]
+    assert checksums.changes(before, lab.checksums()) == []
+    assert [requorum(*test)["class"], requorum("verify", backup)["class"]] == ["unusable", "intact"]
+
+    S3Client(s3_url).call("put_object", backup / "snapshot.db.zst.age", Body=b"age-encryption.org/v1\n")
+    damaged = requorum(*test, "--identity", key)
+    assert (damaged["class"], damaged["restored"]) == ("damaged", "")

@@ -1,0 +1,1 @@
+"""What uses etcd or lists its members: OpenShift, Flannel, Patroni and Ansible."""

@@ -1,0 +1,1 @@
+"""Removed members that come back with their old data."""

@@ -1,0 +1,1 @@
+"""States that look like an ordinary loss of quorum, or hide one."""

@@ -1,0 +1,1 @@
+"""What the rehearsals share. No module here has tests."""

@@ -1,0 +1,44 @@
+"""Give a lab an Ansible inventory, and read it back."""
+
+from __future__ import annotations
+
+import os
+from pathlib import Path
+
+from lab import Lab
+from tests.ansible_core import Ansible, assert_left
+from tests.rehearsal.helpers.runbook_runs import declared_lost, reports_of
+
+LOST = ["etcd-0", "etcd-1"]
+SURVIVOR = "etcd-2.example.com"
+LOST_NAMES = {"etcd-0.example.com", "etcd-1.example.com"}
+
+
+class Inventories:
+    """Requorum's inventory of a lab, and the Ansible inventory that it refers to."""
+
+    def __init__(self, lab: Lab, folder: Path, name: str, content: bytes, *, lost: bool = False) -> None:
+        self.ansible, self.content = folder / name, content
+        self.ansible.write_bytes(content)
+        self.ansible.chmod(0o640)
+        self.before = Ansible(self.ansible)
+        self.requorum = folder / "ours.yaml"
+        if lost:
+            declared_lost(lab, LOST, self.requorum)
+        else:
+            self.requorum.write_text(lab.inventory_path.read_text(encoding="utf-8"), encoding="utf-8")
+        with self.requorum.open("a", encoding="utf-8") as file:
+            file.write(f"ansible_inventory: {self.ansible}\n")
+        self.record = reports_of(lab) / lab.record.spec.name / "ansible-inventory.json"
+
+    def assert_unchanged(self) -> None:
+        assert self.ansible.read_bytes() == self.content
+        assert oct(self.ansible.stat().st_mode & 0o777) == "0o640"
+        assert os.listdir(self.ansible.parent).count(self.ansible.name) == 1
+        assert not [one for one in self.ansible.parent.iterdir() if "requorum" in one.name]
+        assert not self.record.exists()
+
+    def assert_survivor_alone(self) -> None:
+        after = Ansible(self.ansible)
+        assert after.direct["etcd"] == [SURVIVOR]
+        assert_left(self.before, after, LOST_NAMES)

@@ -1,0 +1,75 @@
+"""Run Requorum on a lab's host, without SSH."""
+
+from __future__ import annotations
+
+import json
+import re
+import shlex
+import subprocess
+import sys
+import sysconfig
+from importlib import metadata
+from pathlib import Path
+
+from packaging.requirements import Requirement
+
+from lab import Lab, machine
+from tests.rehearsal.helpers.runbook_runs import PROJECT
+
+PREFIX = "/opt/requorum"
+KILLED = 137
+
+
+def installed_names(distribution: str) -> set[str]:
+    """Return the entries of site-packages that a distribution and its dependencies consist of."""
+    names = {file.parts[0] for file in metadata.files(distribution) or ()} - {"..", "__pycache__"}
+    for needed in map(Requirement, metadata.requires(distribution) or ()):
+        if needed.marker is None or needed.marker.evaluate({"extra": ""}):
+            names |= installed_names(needed.name)
+    return names
+
+
+class Console:
+    """An operator's shell on a lab host, which gets a copy of this Python and this checkout."""
+
+    def __init__(self, lab: Lab, host: str, user: str = "root") -> None:
+        self._lab, self._host, self._user = lab, host, user
+        self.variables = {"ETCDCTL_ENDPOINTS": "http://127.0.0.1:1", "LANG": "C.UTF-8"}
+        library, python = Path(sysconfig.get_path("stdlib")), Path(sys.executable).resolve()
+        self._python = f"{PREFIX}/bin/{python.name}"
+        unused = [f"--exclude={name}" for name in ("site-packages", "test", "config-3*", "*.opt-?.pyc")]
+        self._copy(python.parent, "bin", python.name)
+        self._copy(library.parent, "lib", *unused, library.name)
+        linked = subprocess.check_output(["ldd", python, *library.glob("lib-dynload/*.so")], text=True)
+        present = lab.run(host, "ldconfig -p").stdout.split()
+        for path in map(Path, set(re.findall(r"=> (/\S+)", linked))):
+            if path.name not in present:
+                self._copy(path.parent, "lib", "--dereference", path.name)
+        self._copy(Path(sysconfig.get_path("purelib")), "packages", *installed_names("requorum"))
+        self._copy(PROJECT, "source", "requorum", "runbook", "checks", "conftest.py", "pytest.ini", "pyproject.toml")
+        self._copy(Path(__file__).parent, "packages", "saboteur.py")
+
+    def _copy(self, source: Path, target: str, *names: str) -> None:
+        self._lab.run(self._host, f"mkdir -p {PREFIX}/{target}")
+        root = f"/proc/{machine.init_pid(self._lab.record, self._lab.host(self._host))}/root"
+        pack = shlex.join(["tar", "-C", str(source), "-c", *names])
+        subprocess.run(["bash", "-o", "pipefail", "-c", f"{pack} | tar -x -C {root}{PREFIX}/{target}"], check=True)
+
+    def run(self, arguments: str, *says: str, exit: int = 0, kill_after: str = "") -> None:
+        """Run `requorum ARGUMENTS` in the user's home directory, and check its exit code and output."""
+        variables = self.variables | {
+            "PYTHONHOME": PREFIX,
+            "LD_LIBRARY_PATH": f"{PREFIX}/lib",
+            "PYTHONPATH": f"{PREFIX}/source:{PREFIX}/packages",
+        }
+        if kill_after:
+            variables["REQUORUM_SABOTAGE"] = json.dumps({"change": kill_after, "how": "after"})
+            arguments, exit = f"{arguments} -- -p saboteur", KILLED
+        words = shlex.join(f"{name}={value}" for name, value in variables.items())
+        script = f"cd; umask 077; env {words} {self._python} -m requorum {arguments} 2>&1; exit $?"
+        line = shlex.join(["runuser", "-u", self._user, "--", "bash", "-c", script])
+        done = self._lab.run(self._host, line, check=False, timeout=300)
+        print(f"$ requorum {arguments}\n{done.stdout}{done.stderr}")
+        assert done.returncode == exit
+        for phrase in says:
+            assert phrase in " ".join(done.stdout.split())

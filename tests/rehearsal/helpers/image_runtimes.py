@@ -1,0 +1,99 @@
+"""Break and judge a cluster that runs in containers or in static pods."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from contextlib import closing
+
+from lab import Lab, masters, pods, wait
+from lab.parallel import in_parallel
+from lab.spec import ON_MASTERS
+from lab.writer import Write
+from requorum.hosts.clients.openshift.facts import NO_OC
+from tests.rehearsal.helpers.openshift_masters import assert_masters_serve
+from tests.rehearsal.helpers.runbook_runs import (
+    Done,
+    assert_cluster_complete,
+    assert_outcome,
+    chance,
+    count_bumps,
+    left_behind,
+)
+
+Labs = Callable[..., Lab]
+
+RUNTIMES = ("container", "static-pod")
+FILES = """
+for place in /etc/etcd /etc/origin/node /etc/origin/master /etc/systemd/system /var/lib/requorum; do
+  [ ! -e $place ] || find $place ! -type d -printf '%p %m %u:%g %l ' -exec sh -c 'sha256sum < "$1"' - {} \\;
+done | sort
+ls -A /etc/origin/node 2> /dev/null || true
+"""
+"""Lists every file that a recovery writes to, except backups and data."""
+
+NOT_BY_OC = "cat /backup/*/saved-on-the-host.txt; find /var/lib/etcd -name 'requorum-snapshot.db*'"
+"""Prints the note of a snapshot that was not saved by `oc exec`, and any partial snapshot in the pod's data."""
+
+FORCE_FLAG_CHANGE = {"container": 8, "static-pod": 3}
+"""The number of the change in step 42 that writes the force flag to etcd.conf. The next change starts etcd.
+
+With a bump, a static pod's two changes install the forced copy instead.
+"""
+
+MANIFEST = f"/{pods.FOLDER}/etcd.yaml"
+
+
+def given(labs: Labs, topology: str, release: str = "bookworm", members: int = 3) -> Lab:
+    # The images always enable v2. Enable it in the other topologies too, so that all run the same steps.
+    lab = labs(topology=topology, release=release, members=members, v2=topology not in RUNTIMES)
+    if topology in ON_MASTERS:
+        masters.wait_ready(lab)
+    return lab
+
+
+def lost_hosts(lab: Lab) -> list[str]:
+    short = [host.short for host in lab.hosts]
+    return sorted(chance("lost", lab.record.spec.topology).sample(short, len(short) // 2 + 1))
+
+
+def survivor_of(lab: Lab) -> str:
+    return next(host.short for host in lab.hosts if host.short not in lost_hosts(lab))
+
+
+def files(lab: Lab) -> dict[str, list[str]]:
+    """Return the files that a recovery may edit, with their checksums, for each host that is powered on."""
+    return {host.short: lab.run(host, FILES).stdout.splitlines() for host in lab.hosts if lab.is_on(host)}
+
+
+def assert_recovered(lab: Lab, done: Done, writes: list[Write], before: dict[str, list[str]], *, verdict: str) -> None:
+    all_of_them = f"{len(lab.hosts)} of {len(lab.hosts)} members"
+    assert_outcome(done, exit=0, outcome="recovered", verdict=verdict, says=[all_of_them])
+    assert done.summary["unknown_changes"] == []
+    assert_cluster_complete(lab, writes)
+    assert left_behind(lab) == []
+    changed = {line for host, lines in files(lab).items() for line in set(lines) ^ set(before[host])}
+    # The record of a revision bump stays.
+    with closing(lab.client(lab.hosts[0])) as client:
+        is_bumped = count_bumps(client.revision()) > 0
+    record = {"/var/lib/requorum/restored.json"} if is_bumped else set()
+    assert {line.split()[0] for line in changed} - {"/etc/etcd/etcd.conf"} == record
+    if lab.record.spec.topology == "static-pod":
+        assert (verdict == "lost") == (NO_OC in done.flat)
+        assert_saved_by_oc(lab, done)
+    if lab.record.spec.topology in ON_MASTERS:
+        assert_masters_serve(lab, list(lab.hosts), [], "after")
+
+
+def assert_saved_by_oc(lab: Lab, done: Done) -> None:
+    """Assert that `oc exec` saved every snapshot, in this run and earlier ones. It must work whenever there is quorum."""
+    lab.run(str(done.summary["survivor"]), "ls /backup/etcd-snapshot-after-*/snapshot.db")
+    leftovers = in_parallel(lambda host: lab.run(host, NOT_BY_OC, check=False).stdout, lab.hosts)
+    assert leftovers == [""] * len(lab.hosts)
+
+
+def remove_exited_containers(lab: Lab, hosts: list[str]) -> None:
+    """Remove exited containers and their logs, as the kubelet does after a minute."""
+    forget = "docker ps -aq --filter status=exited | xargs -r docker rm > /dev/null; docker ps -a --format '{{.Names}}'"
+    for one in hosts:  # The pause container may stay: the node service stops no pod until it has reached an API server.
+        gone = lambda host=one: "k8s_etcd_" not in lab.run(host, forget).stdout  # noqa: E731
+        wait.until(gone, f"{one} has removed etcd's container", 30)

@@ -1,0 +1,13 @@
+"""Kill a run within a step."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+from lab import Lab
+from tests.rehearsal.helpers.sabotage import sabotaged
+
+
+def killed(lab: Lab, point: str, how: str, inventory: Path | None = None) -> None:
+    done = sabotaged(lab, {"point": point, "how": how}, inventory=inventory, timeout=600)
+    assert done.returncode == -9, done.stdout

@@ -1,0 +1,153 @@
+"""Simulate power losses, and work out from the remaining members' own files what a recovery must preserve."""
+
+from __future__ import annotations
+
+import random
+import re
+import shutil
+from collections.abc import Sequence
+from dataclasses import dataclass
+from pathlib import Path
+
+from lab import Lab, wait
+from lab.load import Load
+from lab.parallel import in_parallel
+from lab.spec import Host
+from requorum.etcd.storage.backend import read_image
+from requorum.etcd.storage.expected_state import Prediction
+from requorum.etcd.storage.requests import Put, read_request
+from requorum.hosts.storage.member_data import predict_keys
+from tests.real_etcd.tail_cluster import Etcd
+from tests.real_etcd.tail_host import LocalHost, facts_of, read
+from tests.real_etcd.tail_images import KINDS, Newest
+from tests.real_etcd.tail_images import commit_below as commit_below
+from tests.real_etcd.tail_oracle import begins_with_first_entry, keys_in_log, v2_keys_in_log
+from tests.rehearsal.helpers.runbook_runs import Done
+from tests.stored_keys import keys_at
+from tests.unit.etcd.wal_writer import read_entries
+
+LOCAL_ETCD = Etcd(Path("/usr/bin"))
+V2_KEYS = rb"/v2-load/\d+/\d{6}"
+KEYS = rb"/load/\d+/\d+"
+"""The keys that the load's clients write, once each. Leased keys are left out, because they expire."""
+
+
+@dataclass(frozen=True)
+class Pattern:
+    """One way to lose quorum."""
+
+    lost: tuple[str, ...]
+    how: str
+    """What happens to the lost hosts: `dead` ones stay off, and `destroyed` ones boot without data."""
+    all_lose_power: bool
+    """The other hosts lose power at the same moment, and boot again."""
+    lagging: bool
+    """The other members are frozen for a while first, so the lost ones acknowledge writes without them."""
+
+    @classmethod
+    def drawn(cls, lab: Lab, chance: random.Random) -> Pattern:
+        """Return a random pattern that loses a majority of the hosts, but not all."""
+        short = [host.short for host in lab.hosts]
+        count = chance.randrange(len(short) // 2 + 1, len(short))
+        lost = tuple(sorted(chance.sample(short, count)))
+        return cls(lost, chance.choice(("dead", "destroyed")), chance.random() < 0.6, chance.random() < 0.25)
+
+    @property
+    def description(self) -> str:
+        too = "; the others lose power at the same moment, and come back" if self.all_lose_power else ""
+        return f"{', '.join(self.lost)} {self.how}{too}" + ("; the others were frozen before" if self.lagging else "")
+
+
+def lose(lab: Lab, pattern: Pattern, load: Load) -> list[Host]:
+    """Apply the pattern and return the remaining hosts. A host that reboots loses whatever it had not synced."""
+    remaining = [host for host in lab.hosts if host.short not in pattern.lost]
+    if pattern.lagging:
+        in_parallel(lambda host: lab.run(host, "kill -STOP $(pidof etcd)"), remaining)
+        load.wait_for(40)
+    lab.power_off(*pattern.lost, *(remaining if pattern.all_lose_power else ()))
+    if pattern.all_lose_power:
+        for host in remaining:  # a host that is killed keeps its page cache
+            KINDS["cut after the last synced entry"](Newest(lab.data_directory(host)), random.Random(0))
+        lab.boot(*remaining)
+        lab.wait_peers_listen(remaining)
+    elif pattern.lagging:
+        in_parallel(lambda host: lab.run(host, "kill -CONT $(pidof etcd)"), remaining)
+    if pattern.how == "destroyed":
+        for name in pattern.lost:
+            lab.destroy_data(name)
+        lab.boot(*pattern.lost)
+    return remaining
+
+
+def grow_tail(lab: Lab, host: str) -> None:
+    """Reboot a host so that it has uncommitted WAL entries: the power loss drops all records after its last entry."""
+    lab.power_off(host)
+    KINDS["cut after the last synced entry"](Newest(lab.data_directory(host)), random.Random(0))
+    lab.boot(host)
+    lab.wait_peers_listen([host])
+
+
+def index_of_last_entry_with(data: Path, text: bytes) -> int:
+    """Return the index of the last WAL entry that contains `text`."""
+    _, entries = read_entries([(path.name, path.read_bytes()) for path in data.glob("member/wal/*.wal")], 0)
+    return max(entry.index for entry in entries if text in entry.data)
+
+
+def assert_tail_kept(done: Done) -> None:
+    """Assert that the survivor had WAL entries above its commit index, so that step 41 had to try them on a copy."""
+    found = re.search(r"Candidate \S+: last entry (\d+) of term \d+, commit index (\d+)", done.flat)
+    assert found, done.output
+    assert int(found[1]) > int(found[2]), found[0]
+
+
+@dataclass(frozen=True)
+class Oracle:
+    """What one member's valid WAL and database contain."""
+
+    keys: set[str]
+    prediction: Prediction
+    """The expected state of every key after the last WAL entry."""
+    tail: int
+    """The number of uncommitted WAL entries."""
+
+
+def oracle(lab: Lab, host: Host, folder: Path) -> Oracle:
+    """Read a copy of a member's data. The member must have no leader, so that nothing is appended meanwhile."""
+    copy = folder / host.short
+    found: list[Oracle] = []
+
+    def is_readable() -> bool:
+        shutil.rmtree(copy, ignore_errors=True)
+        shutil.copytree(lab.data_directory(host) / "member", copy / "member", ignore=shutil.ignore_patterns("*.tmp"))
+        facts, local = facts_of(copy), LocalHost(LOCAL_ETCD)
+        data = read(local, facts)
+        if data.error:
+            return False
+        prediction = predict_keys(local, facts, data, data.last_keepable_index)  # type: ignore[arg-type]
+        found.append(Oracle(_keys_in(copy), prediction, data.last_keepable_index - (data.commit or 0)))
+        return True
+
+    wait.until(is_readable, f"readable data of {host.name}", 30)
+    return found[-1]
+
+
+def _keys_in(data: Path) -> set[str]:
+    """Return the keys that a member's valid WAL writes or its database contains.
+
+    If Requorum's WAL reader stopped too early, the test would expect too little. So a WAL that starts at its first entry is
+    also read by an independent reader.
+    """
+    database, wal = (data / "member/snap/db").read_bytes(), data / "member/wal"
+    found = set(keys_at(database, read_image(database).revision))
+    _, entries = read_entries([(path.name, path.read_bytes()) for path in wal.glob("*.wal")], 0)
+    for entry in entries:
+        request = None if entry.type else read_request(entry.data)
+        if isinstance(request, Put):
+            found.add(request.key)
+    keys = {key.decode(errors="replace") for key in found}
+    return keys | keys_in_log(wal, KEYS) | v2_keys_in_log(wal, V2_KEYS) if begins_with_first_entry(wal) else keys
+
+
+def without_leader(lab: Lab, hosts: Sequence[Host]) -> None:
+    """Wait until none of these members is healthy."""
+    wait.until(lambda: not any(lab.healthy(host) for host in hosts), "no leader", 30)

@@ -1,0 +1,1 @@
+"""Logins, old systems and hosts that lack programs."""

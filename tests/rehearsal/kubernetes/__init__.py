@@ -1,0 +1,1 @@
+"""The etcd of kubeadm and of k3s."""

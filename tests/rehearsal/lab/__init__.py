@@ -1,0 +1,1 @@
+"""The lab itself, its fakes and its witness."""

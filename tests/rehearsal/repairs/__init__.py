@@ -1,0 +1,1 @@
+"""Repairs of members, certificates, addresses and alarms."""

@@ -1,0 +1,192 @@
+"""What a run fetches lies with the backups, is encrypted once the recovery has finished, and can still be read."""
+
+from __future__ import annotations
+
+import hashlib
+import shutil
+import subprocess
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+
+from requorum.audit.integrity.seal import seal_of, write_seal
+from requorum.audit.integrity.verify import Status, verify
+from requorum.audit.integrity.verify_text import describe_verification
+from requorum.audit.journal.records import BackupVerified
+from requorum.common.fetched import POINTER, RUNS, list_copies, locate
+from requorum.common.parsing.location import S3Url
+from requorum.hosts.recovery.run import Run
+from requorum.inventory.model import Backup
+from requorum.offline.backups.stores.directory import DirectoryStore
+from requorum.offline.salvage.inputs import open_inputs
+from requorum.run.copies import VARIABLE, settle_copies
+from requorum.run.snapshots.search import search_backups
+from requorum.run.snapshots.source import SnapshotSource
+from tests import needs
+from tests.unit.audit.sealed_runs import write_sealed
+from tests.unit.builders import inventory
+from tests.unit.run.snapshots.snapshot_files import GOOD, archive
+
+FINAL = "a-snapshot-after.tar.gz"
+GOOD_HASH = hashlib.sha256(GOOD).hexdigest()
+
+
+@pytest.fixture(autouse=True)
+def _in_own_directory(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setenv("HOME", str(tmp_path / "home"))
+    monkeypatch.delenv(VARIABLE)
+
+
+@pytest.fixture
+def recipients(tmp_path: Path) -> tuple[str, ...]:
+    identity = pytest.importorskip("pyrage").x25519.Identity.generate()
+    (tmp_path / "key").write_text(f"{identity}\n")
+    return (str(identity.to_public()),)
+
+
+def begin(name: str = "r1", **backup: object) -> Run:
+    folder = Path("reports/prod", name).absolute()
+    folder.mkdir(parents=True)
+    run = Run("recovery", replace(inventory(), backup=Backup(**backup)), folder, name, "ada@desk", 1, ())
+    run.begin()
+    run.place_copies(0)
+    run.create_backup_folder()
+    return run
+
+
+def fetch(run: Run) -> Path:
+    copy = archive(run.backup_folder / FINAL, GOOD)
+    digest = hashlib.sha256(copy.read_bytes()).hexdigest()
+    run.journal.add(BackupVerified("", "a", "/backup/a", run.copies.name_of(copy), digest, ""))
+    return copy
+
+
+def finish(run: Run) -> str:
+    return settle_copies(run.folder, run.inventory, is_finished=True)
+
+
+def restore(given: Path, *identities: Path) -> str:
+    """Return the hash of the snapshot that `--restore` reads, or the code of its problem."""
+    source = SnapshotSource(str(given), "prod", {}, identities=identities)
+    snapshot, problems = source.result()
+    source.close()
+    return snapshot.sha256 if snapshot else problems[0].code
+
+
+def test_git_ignores_the_copies_and_the_backups(tmp_path: Path) -> None:
+    needs.require_program("git")
+    run = begin()
+    assert fetch(run) == tmp_path / "backups" / RUNS / "prod/r1" / FINAL
+    assert run.backup_folder.stat().st_mode & 0o077 == 0
+    store = DirectoryStore(tmp_path / "backups", "prod")
+    with store.begin() as new:
+        (new.directory / "snapshot.db").write_bytes(GOOD)
+        subprocess.run(["git", "init", "-q"], check=True)
+        listed = subprocess.check_output(["git", "ls-files", "--others", "--exclude-standard"], text=True)
+    assert listed.split() == [f"reports/prod/r1/{POINTER}", "reports/prod/r1/journal.jsonl"]
+    assert store.backups() == []
+
+
+def test_an_unusable_destination_is_passed_over_and_the_result_says_so(tmp_path: Path) -> None:
+    (tmp_path / "file").touch()
+    for name, to, reason in (("r1", tmp_path / "file/x", "could not be stored"), ("r2", S3Url("b", ""), "S3")):
+        run = begin(name, to=to)
+        fetch(run)
+        assert f"are in {tmp_path}/backups/{RUNS}/prod/{name}." in finish(run)
+        assert reason in finish(run)
+
+
+def test_a_run_that_fetches_nothing_leaves_no_trace() -> None:
+    run = begin()
+    assert finish(run) == ""
+    assert not run.backup_folder.exists()
+    assert not (run.folder / POINTER).exists()
+
+
+def test_the_run_that_finishes_encrypts_every_run(tmp_path: Path, recipients: tuple[str, ...]) -> None:
+    to = tmp_path / "nas"
+    killed = begin("r1", to=to, encrypt_to=recipients)
+    fetch(killed).with_name(".b-data.tar.gz.part").write_text("secret")
+    assert "not encrypted until" in settle_copies(killed.folder, killed.inventory, is_finished=False)
+    assert restore(killed.folder) == GOOD_HASH
+    assert not to.exists()
+
+    last = begin("r2", to=to, encrypt_to=recipients)
+    fetch(last)
+    assert finish(last) == f"The fetched copies are encrypted, in {to}/{RUNS}/prod/r2."
+    assert list((tmp_path / "backups" / RUNS / "prod").iterdir()) == []
+    for run in (killed, last):
+        assert sorted(list_copies([run.copies.final])) == [f"backup/{FINAL}.zst.age", "backup/newest.json"]
+        assert restore(run.folder) == "snapshot-encrypted"
+    for given in (killed.folder, last.folder / "backup", last.copies.final, last.copies.final / f"{FINAL}.zst.age"):
+        assert restore(given, tmp_path / "key") == GOOD_HASH
+
+    shutil.rmtree(killed.folder)
+    snapshots = search_backups(last.inventory, (), last.folder.parent)
+    assert [snapshot.source for snapshot in snapshots] == [str(last.copies.final), str(killed.copies.final)]
+    assert all(snapshot.is_encrypted and snapshot.revision for snapshot in snapshots)
+
+
+def test_an_encrypted_volume_can_be_read(tmp_path: Path, recipients: tuple[str, ...]) -> None:
+    run = begin(encrypt_to=recipients)
+    volume = run.backup_folder / "etcd-0"
+    (volume / "member/snap").mkdir(parents=True)
+    (volume / "member/snap/db").write_bytes(GOOD[:-32])
+    (run.backup_folder / "snapshot.db").write_bytes(GOOD)
+    finish(run)
+    with open_inputs([run.folder / run.copies.name_of(volume)], [tmp_path / "key"]) as [member]:
+        assert member.database.read_bytes() == GOOD[:-32]
+    assert restore(run.folder) == "snapshot-encrypted"
+    assert restore(run.folder, tmp_path / "key") == GOOD_HASH
+
+
+def test_a_file_stays_readable_while_a_later_run_needs_it(recipients: tuple[str, ...]) -> None:
+    run = begin(encrypt_to=recipients)
+    snapshot = run.backup_folder / "snapshot.db"
+    snapshot.write_bytes(GOOD)
+    record = run.folder.with_name(".undelete-1-2")
+    record.write_text(f"{snapshot}\n")
+    assert "a later run needs it" in finish(run)
+    assert snapshot.read_bytes() == GOOD
+    record.unlink()
+    finish(begin("r2", encrypt_to=recipients))
+    assert [path.name for path in run.backup_folder.iterdir()] == ["snapshot.db.zst.age"]
+
+
+def test_a_failed_encryption_keeps_the_copies_and_says_so() -> None:
+    run = begin(encrypt_to=("age1wrong",))
+    fetch(run)
+    assert "are NOT encrypted" in finish(run)
+    assert restore(run.folder) == GOOD_HASH
+
+
+@pytest.mark.parametrize("is_encrypted", [False, True])
+def test_copies_are_verified_where_they_are(tmp_path: Path, request: pytest.FixtureRequest, is_encrypted: bool) -> None:
+    run = begin(encrypt_to=request.getfixturevalue("recipients") if is_encrypted else ())
+    copy = fetch(run)
+    fetched_hash = hashlib.sha256(copy.read_bytes()).hexdigest()
+    finish(run)
+    seal = seal_of(run.folder, "")
+    assert seal.files[f"backup/{FINAL}"] == fetched_hash
+    digest = write_seal(run.folder, seal, None)
+    verification = verify(run.folder, digest=digest)
+    assert (verification.status, verification.absent_copies) == (Status.INTACT, [])
+
+    locate(copy).write_text("other")
+    assert verify(run.folder, digest=digest).status is Status.DAMAGED
+
+    shutil.rmtree(tmp_path / "backups")
+    verification = verify(run.folder, digest=digest)
+    assert verification.status is Status.INTACT
+    assert "Fetched files were not checked" in describe_verification(run.folder, verification)
+
+
+def test_an_earlier_release_may_lack_its_backup_directory_but_nothing_else(tmp_path: Path) -> None:
+    digest = write_sealed(tmp_path)
+    shutil.rmtree(tmp_path / "backup")
+    verification = verify(tmp_path, digest=digest)
+    assert (verification.status, verification.absent_copies) == (Status.INTACT, ["backup/snap.db"])
+    (tmp_path / "report.html").unlink()
+    assert verify(tmp_path, digest=digest).status is Status.DAMAGED
