@@ -11,7 +11,7 @@ from itertools import pairwise
 Flags = tuple[str, ...]
 
 _MARGIN = 10
-_ADVISING_BLOCK = re.compile(r"^(?:next|rerun|then run|caution|to do|warning) .*(?:\n {10}.*)*", re.MULTILINE)
+_ADVISING_BLOCK = re.compile(r"^(?:by hand|next|rerun|then run|caution|to do|warning) .*(?:\n {10}.*)*", re.MULTILINE)
 _PROGRAM = r"(?:\S+ -m )?requorum "
 _PASTED = re.compile(rf"^(?:[a-z]+|then run)? +({_PROGRAM}.*)", re.MULTILINE)
 _HOST = r"(?:etcd|cp|master|node)-\d+"

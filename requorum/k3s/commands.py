@@ -292,9 +292,8 @@ class Instructions:
             purpose.append(warn_of_promotion([anchor.api.status.version]))
         gone = [name_node(member.name) for member in work.removals if member.name]
         if gone and not joiners:
-            purpose.append(
-                f"If a server will never return, also delete its Node, and remove it from the inventory: {', '.join(gone)}."
-            )
+            retire = f"also delete its Node, and remove it from the inventory {self.inventory.path.name}"
+            purpose.append(f"If a server will never return, {retire}: {', '.join(gone)}.")
         return Stage(lines(*purpose), [*blocks, self._plan_again(keeps_flags=False)])
 
     def _copy_token(self, names: Sequence[str]) -> Stage | None:

@@ -52,7 +52,7 @@ def choose_advice(advice: Sequence[str], current: Request, working: Collection[R
     accepting = replace(current, decisions=current.decisions | Decisions(accept_loss=True))
     if _is_part_of(accepting, chosen.request):
         optional += [part for part in paragraphs[1:] if part.request == accepting and not part.has_indented_lines]
-    while optional and _count_lines(_join(texts, chosen, omitted)) > _MAX_LINES:
+    while optional and not is_short(_join(texts, chosen, omitted)):
         omitted.append(optional.pop(0))
     return _join(texts, chosen, omitted)
 
@@ -85,5 +85,5 @@ def _join(texts: Sequence[Sequence[Paragraph]], last: Paragraph, omitted: Sequen
     return [*advice, last.text]
 
 
-def _count_lines(advice: Sequence[str]) -> int:
-    return len(wrap("\n".join(map(flowed, advice)), " " * LABEL_WIDTH, columns=_COLUMNS).split("\n"))
+def is_short(advice: Sequence[str]) -> bool:
+    return wrap("\n".join(map(flowed, advice)), " " * LABEL_WIDTH, columns=_COLUMNS).count("\n") < _MAX_LINES

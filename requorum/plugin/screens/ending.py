@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Sequence
 from dataclasses import dataclass
 
@@ -14,7 +15,8 @@ from requorum.plugin.cluster import cluster_of
 from requorum.plugin.outcome import DONE, FIX, INTERRUPTED, NONE_CHOSEN, UNCHANGED, Tally
 from requorum.plugin.output import last_block
 from requorum.plugin.output.alike import merge_tasks
-from requorum.plugin.output.layout import flowed, labelled, unique
+from requorum.plugin.output.layout import flowed, grouped, labelled, unique
+from requorum.plugin.screens.choice import is_short
 from requorum.plugin.screens.names import HostNames
 from requorum.plugin.screens.next_step import Stop, describe_precautions, rank_problems
 from requorum.plugin.steps.failure import EFFECTS
@@ -50,16 +52,12 @@ def show_ending(ending: Ending) -> list[tuple[str, str]]:
     run = ending.run
     ended = ending.ended
     result = last_block.outcome_line(ended, _describe_result(ending), cluster_of(run).procedures.leading.terms)
-    details = [*_describe_details(ending), *ending.evidence]
-    after = [*_describe_causes(ending), *_describe_next_step(ended)]
+    details = [(text, last_block.tone_of(text)) for text in (*_describe_details(ending), *ending.evidence)]
+    after = [(text, last_block.tone_of(text)) for text in (*_describe_causes(ending), *_describe_next_step(ended))]
     # After a successful change, the details follow the result. Otherwise the result stays next to its cause.
     if ended.exit == DONE and ending.has_changed:
-        return [("", ""), result, *_with_tones([*details, *after])]
-    return [*_with_tones(details), ("", ""), result, *_with_tones(after)]
-
-
-def _with_tones(texts: Sequence[str]) -> list[tuple[str, str]]:
-    return [(text, last_block.tone_of(text)) for text in texts]
+        return [("", ""), result, *details, *after]
+    return [*details, ("", ""), result, *after]
 
 
 def _describe_result(ending: Ending) -> str:
@@ -138,10 +136,8 @@ def _describe_causes(ending: Ending) -> list[str]:
     lines = []
     if ending.has_changed:
         names = HostNames(run.inventory.all_names)
-        hosts_by_title: dict[str, list[str]] = {}
-        for step in ending.total.failed:
-            hosts_by_title.setdefault(f"Step {step.number}: {step.title}", []).append(display_name(step.host))
-        for title, hosts in hosts_by_title.items():
+        failed = [(f"Step {step.number}: {step.title}", display_name(step.host)) for step in ending.total.failed]
+        for title, hosts in grouped(failed).items():
             lines.append(labelled("failed", f"{title}, on {names.shorten(', '.join(hosts))}"))
     if ending.total.unknown_changes:
         titles = map(command, ending.total.unknown_changes)
@@ -158,10 +154,23 @@ def _describe_causes(ending: Ending) -> list[str]:
 
 
 def _describe_next_step(ended: Ended) -> list[str]:
-    if ended.next_command and ended.next_step.endswith(":"):
-        return [labelled("next", ended.next_step, command(ended.next_command))]
-    lines = [labelled("next", ended.next_step)] if ended.next_step else []
-    if ended.next_command:
+    advice = ended.next_step
+    rerun = []
+    if ended.next_command and advice.endswith(":"):
+        advice += f"\n{command(ended.next_command)}"
+    elif ended.next_command:
         is_repeated = ended.next_command == invocation.repeated(invocation.typed())
-        lines.append(labelled("rerun" if is_repeated else "then run", command(ended.next_command)))
-    return lines
+        rerun = [labelled("rerun" if is_repeated else "then run", command(ended.next_command))]
+    *before, last = re.split(r"\n(?! )", advice)
+    if is_short([advice, command(ended.next_command)] if rerun else [advice]) or not _has_manual_command(advice):
+        return [labelled("next", advice), *rerun] if advice else rerun
+    # A long procedure is shown whole. `next` keeps only the command of Requorum that follows it.
+    if "\n" not in last or _has_manual_command(last):
+        return [labelled("by hand", advice), labelled("next", "Follow the advice above."), *rerun]
+    return [labelled("by hand", *before), labelled("next", "First follow the advice above.", last), *rerun]
+
+
+def _has_manual_command(advice: str) -> bool:
+    """Return whether advice has an indented line that is no command of Requorum."""
+    own = (invocation.subcommand(""), invocation.plain("plan").split()[0])
+    return any(line.startswith(" ") and not line.lstrip().startswith(own) for line in advice.split("\n"))

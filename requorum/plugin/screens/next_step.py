@@ -16,7 +16,7 @@ from requorum.plugin.cluster import cluster_of
 from requorum.plugin.outcome import DONE, FAILED, INTERRUPTED, REFUSED
 from requorum.plugin.output.alike import merge_advice, merge_alike, merge_problems
 from requorum.plugin.output.last_block import blocking_problems
-from requorum.plugin.output.layout import flowed, unique
+from requorum.plugin.output.layout import flowed, grouped, unique
 from requorum.plugin.screens.choice import choose_advice
 from requorum.plugin.screens.names import HostNames
 from requorum.plugin.screens.state import describe_state
@@ -59,11 +59,10 @@ def with_next_step(ended: Ended, run: BaseRun, stop: Stop) -> Ended:
     all_advice = _list_advice(run, stop, causes)
     advice = _choose(run, all_advice, causes)
     step = _follow_failure(run, ended, stop, _lay_out(run, advice, causes))
-    rest = ""
-    if isinstance(stop.advice, Detailed):
-        rest = _point_to_rest(stop.advice.code)
-    elif causes.first and lines(*advice).count("\n") < lines(*all_advice).count("\n"):
-        rest = _point_to_rest(causes.first[0].code)
+    code = stop.advice.code if isinstance(stop.advice, Detailed) else ""
+    if causes.first and lines(*advice).count("\n") < lines(*all_advice).count("\n"):
+        code = code or causes.first[0].code
+    rest = f"More advice is in `{invocation.subcommand(f'explain {code}')}`, -v and the report." if code else ""
     return replace(
         ended,
         causes=unique([stop.reason, *_describe(run, causes.first), *_describe_unexplained(run, stop)]),
@@ -173,11 +172,6 @@ def _lay_out(run: BaseRun, advice: Sequence[str], causes: Causes) -> list[str]:
     return [flowed(names.shorten_subject(text)) for text in texts]
 
 
-def _point_to_rest(code: str) -> str:
-    explain = invocation.subcommand(f"explain {code}")
-    return f"More advice is in `{explain}`, -v and the report."
-
-
 def _without_own_name(problem: Problem) -> Problem:
     """Return a problem whose remedy is the same for every lost host. The command that follows it names them all."""
     if problem.decisions != Decisions(lost=(problem.host,)):
@@ -218,9 +212,7 @@ def _describe_unexplained(run: BaseRun, stop: Stop) -> list[str]:
 
 def _name_others(run: BaseRun, others: Sequence[Problem]) -> str:
     names = HostNames(run.inventory.all_names)
-    hosts_by_code: dict[str, list[str]] = {}
-    for problem in others:
-        hosts_by_code.setdefault(problem.code, []).append(names.shorten(problem.host))
+    hosts_by_code = grouped((problem.code, names.shorten(problem.host)) for problem in others)
     named = []
     for code, hosts in hosts_by_code.items():
         named.append(f"[{code}] on {', '.join(unique(hosts))}" if unique(hosts) else f"[{code}]")

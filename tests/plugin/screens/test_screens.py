@@ -14,8 +14,15 @@ from pathlib import Path
 
 import pytest
 
+from requorum.audit.journal.records import Ended
+from requorum.hosts.facts.without_member import KUBEADM_JOIN
+from requorum.plugin.outcome import REFUSED
+from requorum.plugin.output.layout import flatten
+from requorum.plugin.screens.ending import _describe_next_step
 from tests.plugin.screens.command import COLUMNS, run_command
 from tests.plugin.screens.situations import CASES
+from tests.unit.safeguards.offers import MOST_LINES
+from tests.unit.safeguards.terminal import Screen
 
 EXPECTED = Path(__file__).with_name("expected")
 ROWS = 24
@@ -60,3 +67,19 @@ def test_screen(name: str) -> None:
     for verb, screen in screens:
         assert_fits(screen, has_commands=CASES[name].deployment == "k3s" and verb != "check")
     assert session == file.read_text(encoding="utf-8")
+
+
+@pytest.mark.parametrize("file", sorted(EXPECTED.iterdir()), ids=lambda file: file.stem)
+def test_the_next_step_has_at_most_six_lines(file: Path) -> None:
+    for text in re.split(r"(?m)^\$ .*\n", file.read_text(encoding="utf-8")):
+        assert len(Screen("", text).next_lines) <= MOST_LINES, text
+
+
+@pytest.mark.parametrize("next_command", ["", "requorum plan -i prod.yaml"])
+def test_a_long_procedure_stands_whole_before_the_next_step(next_command: str) -> None:
+    advice = KUBEADM_JOIN + "\n  kubectl get nodes" * 2
+    ended = Ended("refused", REFUSED, "", "", (), (), "", "", next_step=advice, next_command=next_command)
+    screen = Screen("", "\n".join(_describe_next_step(ended)))
+    assert flatten(" ".join(screen.block("by hand"))) == flatten(f"by hand {advice}")
+    assert len(screen.next_lines) <= 2
+    assert screen.next_lines[-1].endswith(next_command)

@@ -41,7 +41,7 @@ def rewrite(lab: Lab, host: str, path: str, pattern: str, replacement: str) -> b
 
 def edit_as_printed(lab: Lab, screen: Done, host: str) -> None:
     """Make the edit that the screen asks for on a host, with its file, name and value."""
-    advice = screen.flat.partition(" next ")[2]
+    advice = " ".join(re.split(r"(?m)^(?:by hand|next) ", screen.output, maxsplit=1)[1].split())
     own = advice[max(advice.find(f"{host}: "), 0) :]
     instruction = re.search(r"In (/\S+), (.+?`)\.", own)
     assert instruction, screen.output

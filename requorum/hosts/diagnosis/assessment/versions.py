@@ -163,19 +163,16 @@ def _no_majority(groups: Sequence[Agreement]) -> Problem:
     """
     hosts = [group.hosts[0] for group in sorted(groups, key=lambda group: -group.revision)]
     choices = []
-    lossless = []
     for name in hosts:
         is_behind = any(name in group.ahead_of for group in groups)
-        choice = Decisions(survivor=name, accept_loss=is_behind)
-        choices.append(choice)
-        if not is_behind:
-            lossless.append(choice)
+        choices.append(Decisions(survivor=name, accept_loss=is_behind))
+    lossless = [choice for choice in choices if not choice.accept_loss]
     return Problem(
         "members-differ",
         "",
         "No majority of the members has the same data, so Requorum cannot tell which data is right.",
         lines(
-            f"Read the differing keys on {', '.join(hosts)}, and choose the host whose data is right.",
+            "Read the differing keys, and choose the host whose data is right.",
             *(f"To keep the data of {choice.survivor}, {rerun_with(choice)}." for choice in choices),
             "The members that differ from it are backed up and replaced.",
         ),
