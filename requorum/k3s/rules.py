@@ -14,11 +14,12 @@ from functools import cached_property
 from itertools import chain, filterfalse
 
 from requorum.audit.journal.records import Checkpoint
+from requorum.common import invocation
 from requorum.common.consent import LossKind
 from requorum.common.decisions import UNDECIDED, Decisions
 from requorum.common.parsing.urls import host_of
 from requorum.common.problems import Evidence, Problem, RefusalError, refuse_if
-from requorum.common.wording import lines
+from requorum.common.wording import command, lines
 from requorum.etcd.alarms import CORRUPT, NOSPACE, can_keep_history
 from requorum.etcd.api.member_names import member_name
 from requorum.etcd.api.responses import Member
@@ -250,7 +251,9 @@ class Judge:
         if replaced:
             summary = f"Without {', '.join(replaced)}, too few servers would be left for a quorum."
             flag = "--lost" if set(replaced) & set(self._list_lost()) else "--replace"
-            remedy = f"Leave out `{flag}`, and bring the other servers back first."
+            lost = tuple(name for name in self.inventory.decisions.lost if name not in replaced)
+            plan = invocation.plain("plan", Decisions(lost=lost))
+            remedy = lines(f"Leave out `{flag}`, and bring the other servers back first. Run:", command(plan))
             raise RefusalError([Problem("quorum-depends-on-replaced-member", "", summary, remedy)])
         return False
 

@@ -82,6 +82,7 @@ EXAMPLES = {
     "keys serving-bootstrapped lagging-bootstrapped serving-bootstrapped CORRUPT --replace etcd-0": ("statefulset",),
     "early-keys off bootstrapped lagging-no-wal BACKUP": ("service",),
     "early-keys lagging-bootstrapped off other-history BACKUP": ("k3s",),
+    "early-user serving lagging-off serving --replace etcd-2": ("k3s",),
     "user alone bootstrapped lagging-db --to-revision latest": ("statefulset",),
 }
 """The states that have failed, each with the deployments on which it is tried."""
