@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from requorum.api import Problem, action, note, note_each, postcondition, precondition
+from requorum.api import Problem, action, note, note_each, postcondition, precondition, require
 from requorum.audit.journal.records import ChangeEnded, ChangeIntended, Ended, Mode, Noted, PhaseEnded, StepEnded
 from requorum.hosts.changes.base import ScriptChange
 from requorum.hosts.diagnosis.verdict.result import HostDiagnosis
@@ -184,6 +184,19 @@ def test_an_applied_change_that_cannot_be_journaled_is_unknown(
     assert failed.value.failure.effect == "state unknown"
     assert "no space left" in failed.value.failure.found
     assert Touch.applied == 1
+
+
+def test_an_action_that_stops_at_a_finding_leaves_no_unknown_state(begin: Callable[[Mode], StepContext]) -> None:
+    begin("recovery")
+
+    def step() -> None:
+        with action("copy it") as executor:
+            executor.apply([Touch("a")])
+            require([Problem("verdict-changed", "", "The cluster has regained quorum.", "Rerun.")])
+
+    with pytest.raises(StepFailedError) as failed:
+        step()
+    assert (failed.value.failure.effect, failed.value.failure.advice) == ("stopped", "Rerun.")
 
 
 # Rollback

@@ -67,7 +67,10 @@ show_failure() {
         { echo "$failures"; logged_since "$log_since" "$start_log_fatal"; } |
             grep -aE "$start_log_fatal" | sort -u | tail -n 4
     )
-    if [ -n "$fatal" ]; then
+    find_runtime
+    if has_own_unit && ! has_etcd_run && show_start_obstacle 2> /dev/null; then
+        show_starter_log
+    elif [ -n "$fatal" ]; then
         echo "etcd exited with this error:"
         # Remove the time, and journald's "HOST PROGRAM[PID]: ".
         sed -E 's/^[^ ]+ ([^ ]+ [^ ]+\[[0-9]+\]: )?//' <<< "$fatal"
@@ -78,6 +81,12 @@ show_failure() {
         echo "etcd did not become ready, and the cause is not known."
         show_service_log || show_starter_log
     fi >&2
+}
+
+# Fail if systemd shows no reason why it has not run etcd.
+show_start_obstacle() {
+    print_unmet_conditions "$log_since" | grep -a . || print_failed_preparation "$log_since" | grep -a . ||
+        print_failed_dependencies "$log_since" | grep -a .
 }
 
 # Fail if that log is empty.
@@ -92,7 +101,6 @@ show_service_log() {
 
 show_starter_log() {
     local last_lines
-    find_runtime
     last_lines=$(starter_log "$log_since" 2> /dev/null | sed 's/^/  /')
     if [ -n "$last_lines" ]; then
         printf '%s\n' "These are the last lines of $unit, which should start it:" "$last_lines"

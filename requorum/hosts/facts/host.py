@@ -132,6 +132,8 @@ class HostFacts:
     """What its process has shown when it was asked. That is done along with the `links`."""
     ending: Ending | None = None
     """How etcd last ended. A survey reads this only for a member that does not serve."""
+    starter_report: str = field(default="", compare=False)
+    """What systemd, the kubelet or the container engine says of a stopped etcd. It is read with `ending`."""
     contact: tuple[Event, ...] = field(default=(), compare=False)
     """What its service log shows of its contact with its peers, by the host's clock. It is read unless it serves."""
     links: tuple[Link, ...] = ()

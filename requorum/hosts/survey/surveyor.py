@@ -499,9 +499,11 @@ class Surveyor:
             contact = pool.submit(self._recall_contact, facts)
             crashed = pool.submit(self.crash, facts)
             observed = pool.submit(self._activity, facts)
-            ended = pool.submit(self.ending, facts) if may_have_ended else None
+            ended = pool.submit(self._read_ending, facts) if may_have_ended else None
             data = self.data(facts)
-        facts = replace(facts, activity=observed.result(), ending=ended.result() if ended else None)
+        said = ended.result() if ended else ""
+        report = ending.describe_starter(said) if said else ""
+        facts = replace(facts, activity=observed.result(), ending=ending.parse(said), starter_report=report)
         crash = crashed.result()
         if crash and is_crash_resolved(crash, data):
             crash = None
@@ -545,7 +547,10 @@ class Surveyor:
 
     def ending(self, facts: HostFacts) -> Ending | None:
         """Return how etcd last ended; None if that is unknown, was deliberate, or is long ago."""
-        return ending.parse(read_if_possible(self.remotes[facts.name], ending.COMMAND, 30))
+        return ending.parse(self._read_ending(facts))
+
+    def _read_ending(self, facts: HostFacts) -> str:
+        return read_if_possible(self.remotes[facts.name], ending.COMMAND, 30)
 
     def data(self, facts: HostFacts) -> DataDir:
         """Read a member's data directory. Failures are reported in `error`, except that LocalDiskFullError is raised."""

@@ -11,13 +11,14 @@ from requorum.common import invocation
 from requorum.common.problems import Problem
 from requorum.plugin.output.layout import unique, wrap
 
-Effect = Literal["nothing changed", "state unknown", "changed, but not as required", "rolled back"]
+Effect = Literal["nothing changed", "state unknown", "stopped", "changed, but not as required", "rolled back"]
 """What a failed step did to the hosts."""
 
 
 EFFECTS: dict[Effect, str] = {
     "nothing changed": "This step changed nothing.",
     "state unknown": "The state is UNKNOWN: this step's changes may or may not have been applied.",
+    "stopped": "This step stopped because of what it found. Any changes that it had made remain.",
     "changed, but not as required": "This step applied its changes, but the result is not as required.",
     "rolled back": "This step's changes were rolled back.",
 }

@@ -491,7 +491,8 @@ class action(_Phase):  # noqa: N801 (used like a function)
         elif self._site and error and current_step().is_failure(error):  # after an interruption, it stays unknown
             with suppress(JournalError):  # the failure still reaches the terminal
                 self._site.end("failed", describe_error(error))
-        self._finish(error, "state unknown" if self._executor.began or self._site else "nothing changed")
+        effect: Effect = "stopped" if isinstance(error, ProblemsFoundError) and not self._site else "state unknown"
+        self._finish(error, effect if self._executor.began or self._site else "nothing changed")
 
 
 class postcondition(_Phase):  # noqa: N801 (used like a function)

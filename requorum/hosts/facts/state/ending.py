@@ -36,6 +36,7 @@ COMMAND = (
     "#: read how etcd last ended\n"
     + LOG
     + IS_RUNNING
+    + shell_script("hosts/launchers/facts/starter.sh")
     + shell_script("hosts/facts/state/ending.sh")
     + assign(recent_seconds=RECENT_SECONDS, reload_sign=_RELOADED)
     + assign(telling_lines=f"{FATAL}|{_LOADED}|{NO_FILES}|{_TOLD_TO_STOP}")
@@ -51,6 +52,7 @@ _RESULT = re.compile(r"Failed with result '([a-z-]+)'")
 _NOT_EXECUTED = re.compile("Failed to load environment files|Dependency failed for ")
 _NOT_AN_ERROR = re.compile(r'^\s|^$|"level":"(info|debug)"| [IDN] \| | m=\+[\d.]+ container ')
 """Matches usage text, etcd's routine records and Podman's events."""
+_OF_STARTER = re.compile(r"(?m)^(?:\S+ \S+ )?((?:systemd\[1\]|engine|kubelet): (?!.*: Consumed ).+)")
 
 
 @dataclass(frozen=True, slots=True)
@@ -115,8 +117,7 @@ class _Run:
             before_usage = takewhile(lambda line: not line.lower().startswith("usage"), self.lines)
             said = [line for line in before_usage if not _NOT_AN_ERROR.search(line)][-2:]
         said += [line for line in self.lines if re.search(NO_FILES, line)][-1:]
-        texts = ("".join(filter(str.isprintable, readable_log(recorded_errors(line))))[:300] for line in said)
-        return tuple(dict.fromkeys(texts))[-3:]
+        return tuple(dict.fromkeys(map(_quotable, said)))[-3:]
 
     @property
     def manner(self) -> object:
@@ -194,6 +195,19 @@ def parse(output: str) -> Ending | None:
         open_files=int(open_files) if open_files.isdecimal() else 0,
         denied=tuple(f"{path} ({access})" for path, (_, access) in denied.items() if access and not corrected),
     )
+
+
+def describe_starter(output: str) -> str:
+    """Return why etcd's starter has not started it, from the output of COMMAND. Failing that, quote its last lines."""
+    if obstacles := re.findall(r"(?m)^obstacle (.+)", output):
+        return _quotable(" ".join(obstacles))
+    logged = [line.strip().replace("exitCode=", "with status ") for line in _OF_STARTER.findall(output)[-2:]]
+    heading = " These are the last lines of what should start it:" if logged else ""
+    return "\n  ".join([f"It is not known why etcd is down.{heading}", *map(_quotable, logged)])
+
+
+def _quotable(line: str) -> str:
+    return "".join(filter(str.isprintable, readable_log(recorded_errors(line))))[:300]
 
 
 def _time(text: str) -> float:

@@ -1,6 +1,6 @@
 # shellcheck shell=bash
 # Print what etcd's supervisor, the logs and its files show about its last end, for ending.py.
-# It needs `etcd_lives`, and the functions of LOG in launchers/facts/runtime.py.
+# It needs `etcd_lives`, starter.sh, and the functions of LOG in launchers/facts/runtime.py.
 
 : "${recent_seconds=}" "${telling_lines=}" "${reload_sign=}" "${tls_variables=}"
 : "${unit=}" "${pod_manifest=}" "${etcd_launcher=}" "${etcd_engine=}" "${etcd_container=}"
@@ -17,8 +17,10 @@ print_ending() {
     {
         if has_own_unit; then
             print_unit_ending
+            print_unmet_conditions 0 | sed 's/^/obstacle /'
         elif is_run_by_kubelet; then
             print_pod_endings
+            etcd_lives || print_kubelet_lines $(($(date +%s) - recent_seconds)) | head -n 2 | sed 's/^/kubelet: /'
         else
             print_docker_endings
         fi

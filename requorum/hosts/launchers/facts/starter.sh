@@ -34,22 +34,43 @@ starter_log() {
     if is_run_by_kubelet; then
         print_kubelet_lines "$since"
     else
-        print_unmet_requirements "$since"
         read_journal_since "$since" -u "$unit" | tail -n 8
     fi
 }
 
-# The unit's own log names neither a dependency that has failed nor, in systemd 219, a condition.
-print_unmet_requirements() {
-    local since=$1 required
-    if systemctl show "$unit" -p ConditionResult | grep -q '=no$'; then
-        systemctl status -l -n 0 "$unit" | grep -aoE 'Condition[A-Za-z]+=.* was not met'
-    fi
+# Succeed if a timestamp of the unit is not before a time.
+is_stamped_since() {
+    local property=$1 since=$2 stamp
+    stamp=$(systemctl show "$unit" -p ExecMainStartTimestamp,ConditionTimestamp,InactiveExitTimestamp |
+        sed -n "s/^$property=//p")
+    [[ $stamp == *[0-9]* ]] && (($(date -d "$stamp" +%s 2> /dev/null || echo 0) >= since))
+}
+
+# This and the next two print why systemd has not run etcd. systemd 219 does not log the condition.
+print_unmet_conditions() {
+    is_stamped_since ConditionTimestamp "$1" || return 1
+    LC_ALL=C systemctl status -l -n 0 "$unit" | grep -aoE '(Condition|Assert)[A-Za-z]+=.* was not met' |
+        sed 's/.*/systemd did not start etcd, because &./'
+}
+
+# The command's arguments are left out, because they may contain secrets.
+print_failed_preparation() {
+    local failed='.*\{ path=([^;]*) ; .*ignore_errors=no ;.* status=([1-9][^ ]*) .*'
+    is_stamped_since InactiveExitTimestamp "$1" || return 1
+    systemctl show "$unit" -p ExecStartPre |
+        sed -nE "s|$failed|systemd did not start etcd, because its ExecStartPre command \1 failed with status \2.|p"
+}
+
+# The unit's own log does not name the dependency. One that is inactive may just have done its work.
+print_failed_dependencies() {
+    local since=$1 required state faulty='=(failed|not-found|masked)'
+    read_journal_since "$since" -u "$unit" | grep -qa '^Dependency failed for ' && faulty+='|=inactive'
     for required in $(systemctl show "$unit" -p Requires,Requisite,BindsTo |
         sed -nE 's/^(Requires|Requisite|BindsTo)=//p'); do
-        systemctl is-active -q -- "$required" && continue
-        echo "$unit requires $required, which is not active."
-        read_journal_since "$since" -u "$required" | tail -n 3
+        state=$(systemctl show -p LoadState -p ActiveState -p ExecMainCode -p Result -- "$required")
+        [[ $state =~ $faulty && ! ($state == *ExecMainCode=1* && $state == *Result=success*) ]] || continue
+        echo "systemd did not start etcd. It requires $required, which is not active."
+        read_journal_since "$since" -u "$required" | tail -n 3 | sed 's/^/  /'
     done
 }
 
@@ -69,12 +90,10 @@ print_kubelet_lines() {
 
 # Succeed if the starter has run etcd's command, however briefly.
 was_start_attempted() {
-    local since=$1 began
+    local since=$1
     find_runtime
     if has_own_unit; then
-        began=$(systemctl show "$unit" -p ExecMainStartTimestamp |
-            sed -n 's/^ExecMainStartTimestamp=//p')
-        [[ $began == *[0-9]* ]] && (($(date -d "$began" +%s 2> /dev/null || echo 0) >= since))
+        is_stamped_since ExecMainStartTimestamp "$since"
     else
         logged_since "$since" . | grep -qav ' systemd\[1\]: '
     fi

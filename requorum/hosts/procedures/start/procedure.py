@@ -9,7 +9,7 @@ from dataclasses import replace
 from requorum.common.consent import LossKind
 from requorum.common.problems import Problem
 from requorum.common.wording import Routine, lines
-from requorum.hosts.diagnosis.ending import describe_ending, hints_of
+from requorum.hosts.diagnosis.ending import causes_of, describe_ending, hints_of
 from requorum.hosts.diagnosis.preflight.requirements import check_user_access
 from requorum.hosts.diagnosis.preflight.start_failures import check_ownership
 from requorum.hosts.diagnosis.preflight.stopped import (
@@ -66,7 +66,18 @@ class StartRepair(Repair):
             if skips_start and any(map(is_failing_now, self.run.reached.values())):
                 diagnosis = replace(diagnosis, settling=True)  # The cause may have gone a moment ago.
         work = replace(work, hosts=tuple(name for name in self.run.inventory.host_names if name in hosts))
+        diagnosis = replace(diagnosis, proof=(*diagnosis.proof, *self._describe_stops(diagnosis)))
         return replace(diagnosis, repairs=(*diagnosis.repairs, work)) if work.hosts else diagnosis
+
+    def _describe_stops(self, diagnosis: HostDiagnosis) -> Iterator[str]:
+        """Yield the evidence on each member to start, unless a refusal or the plan says why it is down."""
+        for name in diagnosis.to_start:
+            facts = self.run.reached[name]
+            is_explained = facts.fenced or facts.hung_process or has_wrong_owner(facts) or hints_of(facts)
+            if is_explained or diagnosis.problems or not facts.starter_report or not is_stopped(facts):
+                continue
+            has_cause = facts.ending and (facts.ending.errors or facts.ending.result == "control" or causes_of(facts))
+            yield f"{name}: {describe_ending(facts) if has_cause else facts.starter_report}"
 
     def survey_copies(self) -> bool:
         """Start a copy of each failed member that keeps its data, to learn if that is the cause. Return whether there was one."""

@@ -178,3 +178,64 @@ def test_an_empty_log_is_not_quoted(tmp_path: Path) -> None:
     with pytest.raises(ChangeFailedError, match="the journal has no new lines") as caught:
         start_after(tmp_path, StartEtcd("a"), "service-", "ActiveState=inactive", "", delay=999)
     assert "These are the last" not in str(caught.value)
+
+
+# What systemd 219 prints. `systemctl show` ignores `-p` here, except that it tells the dependency from etcd's unit.
+PREPARATION = (
+    "ExecStartPre={ path=/bin/unlock ; argv[]=/bin/unlock hunter2 ; ignore_errors=%s ; start_time=[n/a] ; "
+    "stop_time=[n/a] ; pid=7 ; code=exited ; status=3 }"
+)
+FRESH = "Thu 2037-01-01 00:00:00 UTC"
+STALE = "Thu 2015-01-01 00:00:00 UTC"
+UNKNOWN_CAUSE = "No start of etcd was seen, and the cause is not known."
+NOT_ACTIVE = "systemd did not start etcd. It requires data.service, which is not active."
+
+
+def fail_to_start(root: Path, shown: str, status: str = "", dependency: str = "", journal: str = "") -> str:
+    """Return the first line of the error of a start that systemd has given up at once."""
+    files = {"shown": f"ActiveState=inactive\n{shown}", "status": status, "dependency": dependency, "journal": journal}
+    for name, text in files.items():
+        (root / name).write_text(f"{text}\n")
+    answer = 'case "$*" in *data.service) cat dependency;; show*) cat shown;; status*) cat status;; esac'
+    stand_in(root / "bin", "systemctl", answer)
+    stand_in(root / "bin", "journalctl", "cat journal")
+    with pytest.raises(ChangeFailedError) as caught:
+        StartEtcd("a").do(FakeHost(root, {"runtime": "service-", "delay": "999"}, IDLE))
+    assert int((root / "seconds").read_text()) == 5
+    return str(caught.value).splitlines()[0].removeprefix("exit 1: ")
+
+
+@pytest.mark.parametrize("check", ["ConditionPathExists=/srv/ready", "AssertPathIsMountPoint=/srv"])
+@pytest.mark.parametrize("at", [FRESH, STALE])
+def test_an_unmet_condition_of_this_start_is_the_cause(tmp_path: Path, check: str, at: str) -> None:
+    said = fail_to_start(tmp_path, f"ConditionTimestamp={at}", status=f"           {check} was not met")
+    assert said == (f"systemd did not start etcd, because {check} was not met." if at == FRESH else UNKNOWN_CAUSE)
+
+
+@pytest.mark.parametrize(
+    ("at", "is_ignored", "expected"),
+    [
+        (FRESH, "no", "systemd did not start etcd, because its ExecStartPre command /bin/unlock failed with status 3."),
+        (FRESH, "yes", UNKNOWN_CAUSE),
+        (STALE, "no", UNKNOWN_CAUSE),
+    ],
+)
+def test_a_failed_preparation_of_this_start_is_the_cause(
+    tmp_path: Path, at: str, is_ignored: str, expected: str
+) -> None:
+    assert fail_to_start(tmp_path, f"InactiveExitTimestamp={at}\n{PREPARATION % is_ignored}") == expected
+
+
+@pytest.mark.parametrize(
+    ("dependency", "journal", "expected"),
+    [
+        ("ActiveState=failed", "", NOT_ACTIVE),
+        ("LoadState=not-found\nActiveState=inactive", "", NOT_ACTIVE),
+        ("ActiveState=inactive", "Dependency failed for Etcd Server.", NOT_ACTIVE),
+        ("ActiveState=inactive", "", UNKNOWN_CAUSE),
+        ("ActiveState=inactive\nExecMainCode=1\nResult=success", "Dependency failed for Etcd Server.", UNKNOWN_CAUSE),
+    ],
+    ids=["failed", "missing", "its own dependency failed", "merely inactive", "it has done its work"],
+)
+def test_a_failed_dependency_is_the_cause(tmp_path: Path, dependency: str, journal: str, expected: str) -> None:
+    assert fail_to_start(tmp_path, "Requires=data.service", dependency=dependency, journal=journal) == expected

@@ -39,8 +39,8 @@ class Scripted(Surveyor):
     def crash(self, facts: HostFacts) -> None:
         return None
 
-    def ending(self, facts: HostFacts) -> None:
-        return None
+    def _read_ending(self, facts: HostFacts) -> str:
+        return ""
 
     def contact(self, facts: HostFacts) -> tuple[Event, ...]:
         return self.logged

@@ -61,7 +61,7 @@ def test_a_later_survey_asks_how_etcd_ended_unless_it_has_kept_running(
 ) -> None:
     known, asked = survey(replace(leaderless(0), processes=(process(),))), []
     now = survey(replace(leaderless(0), processes=processes))
-    monkeypatch.setattr(Scripted, "ending", lambda _, facts: asked.append(facts.name))
+    monkeypatch.setattr(Scripted, "_read_ending", lambda _, facts: asked.append(facts.name) or "")
     Scripted(dict.fromkeys(now), "/backup", first=now, on_disk=data(0)).all(known)
     assert asked == [name(0)] * is_read
 

@@ -10,7 +10,7 @@ import pytest
 
 from requorum.hosts.diagnosis.ending import causes_of, describe_ending, describe_state, hints_of, remedy_for
 from requorum.hosts.diagnosis.preflight.start_failures import check_ownership
-from requorum.hosts.facts.state.ending import COMMAND, Ending, parse
+from requorum.hosts.facts.state.ending import COMMAND, Ending, describe_starter, parse
 from requorum.hosts.launchers.containers import manifest
 from requorum.hosts.launchers.containers.pod import Pod
 from requorum.hosts.plugin.steps import with_recurring_causes
@@ -269,3 +269,40 @@ def test_a_later_step_that_fails_names_why_a_started_member_has_ended_again(seco
 def test_a_program_that_cannot_run_gets_its_remedy():
     error = "(etcd)[7]: etcd.service: Failed at step EXEC spawning /usr/bin/etcd: Exec format error"
     assert "Correct the program" in remedy_for(ended(read(START, error, EXITED)))
+
+
+NOT_KNOWN = "It is not known why etcd is down."
+QUOTES = f"{NOT_KNOWN} These are the last lines of what should start it:"
+AT = "2027-01-15T08:00:00+0000"
+
+
+@pytest.mark.parametrize(
+    ("output", "expected"),
+    [
+        (
+            f"{AT} a systemd[1]: Stopped Etcd.\n{AT} a {LOADED}\n{AT} a systemd[1]: etcd.service: Consumed 1s CPU time.",
+            f"{QUOTES}\n  systemd[1]: Stopped Etcd.",
+        ),
+        (
+            "kubelet: cannot read --password=hunter2",
+            f"{QUOTES}\n  kubelet: cannot read --password=[redacted]",
+        ),
+        (
+            f"{AT} - engine: start \n{AT} - engine: kill \n{AT} - engine: die exitCode=0",
+            f"{QUOTES}\n  engine: kill\n  engine: die with status 0",
+        ),
+        ("now=1", NOT_KNOWN),
+        (f"{AT} a {START}\nobstacle A condition was not met.", "A condition was not met."),
+    ],
+    ids=["systemd", "kubelet", "engine", "no log", "condition"],
+)
+def test_the_evidence_quotes_the_starter_of_a_stopped_member(output, expected):
+    facts = ended(None, starter_report=describe_starter(output))
+    assert f"{facts.name}: {expected}" in run_for(facts, stopped(1), stopped(2)).diagnosis.proof
+
+
+def test_a_logged_error_is_not_called_unknown():
+    facts = ended(read(START, "sh[7]: the licence server said no", EXITED), starter_report=NOT_KNOWN)
+    evidence = "\n".join(run_for(facts, stopped(1), stopped(2)).diagnosis.proof)
+    assert "the licence server said no" in evidence
+    assert NOT_KNOWN not in evidence
