@@ -175,4 +175,4 @@ def test_restart_survivor(host: Host, cluster: Cluster) -> None:
 
 
 # Next, only in special cases:
-#   manual_attempts (58.6), full_quota (58.7), manual_attempts (58.8), static_pods (59)
+#   manual_attempts (58.6), full_quota (58.7-58.75), manual_attempts (58.8), static_pods (59)

@@ -1,4 +1,5 @@
 """Repair a cluster whose database has reached its quota (NOSPACE), and raise the quota if --quota is given.
+Step 58.75 corrects a setting in which the members differ, with the same restart as for the quota.
 
 Step 47.26 alone defragments a healthy cluster. Otherwise, space is freed after the comparisons, which need old revisions,
 and before the joins, which copy the database.
@@ -6,12 +7,13 @@ and before the joins, which copy the database.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 
 import requorum.internal as internal
 from requorum.api import (
     ANSWERS,
     FROM_SURVIVOR,
+    QUORUM,
     Cluster,
     Executor,
     Host,
@@ -31,10 +33,12 @@ from requorum.api import (
     wait_until_healthy,
 )
 from requorum.internal import (
+    AlignSettings,
     Defragmentation,
     FreeSpace,
     RaiseQuota,
     Roles,
+    SettingRepair,
     role,
     take_turns,
     uncorrected,
@@ -43,8 +47,8 @@ from requorum.internal import (
 
 PEER_ADVICE = "Read etcd's log on those hosts, and correct the fault. Then rerun."
 INSTALLER_TASK = (
-    "Set quota-backend-bytes to {} in whatever generates etcd's settings, such as Ansible or kubeadm's "
-    "ClusterConfiguration. Otherwise an upgrade may bring the old quota back."
+    "Set {} to {} in whatever generates etcd's settings, such as Ansible or kubeadm's "
+    "ClusterConfiguration. Otherwise an upgrade may bring the old value back."
 )
 
 
@@ -104,7 +108,13 @@ def quota_other_members(roles: Roles) -> set[str]:
     return set(roles.hosts(quota_members)) - {*roles.hosts(quota_new_members), *done}
 
 
-@step(13.4, "Check that the member can restart", on=quota_members, when=FROM_SURVIVOR, parallel=True, read_only=True)
+@role
+def edited_members(roles: Roles) -> set[str]:
+    """Select the members that get a new quota or corrected settings."""
+    return {*roles.hosts(quota_members), *roles.hosts(AlignSettings.role())}
+
+
+@step(13.4, "Check that the member can restart", on=edited_members, when=FROM_SURVIVOR, parallel=True, read_only=True)
 def test_can_restart_with_quota(host: Host, cluster: Cluster) -> None:
     """A running etcd can outlive the files that it was started with."""
     with precondition("etcd would start again after it is stopped"):
@@ -151,9 +161,9 @@ def test_set_new_member_quota(host: Host, cluster: Cluster) -> None:
     with precondition("the host is fenced", after=30):
         assert host.etcd.is_fenced()
     with action("edit quota-backend-bytes") as executor:
-        executor.apply(operations.space.raise_quota(host.etcd.read_facts("conf"), repair.quota))
+        executor.apply(repair.edit(host.etcd.read_facts("conf")))
     with postcondition("etcd will start with the new quota"):
-        assert repair.is_in_effect(read_quota_facts(host)), "The settings have a smaller quota."
+        assert repair.is_in_effect(read_settings(host)), "The settings have a smaller quota."
 
 
 @step(47.35, "Restart the full member with the new quota", on=quota_full_members, when=FROM_SURVIVOR)
@@ -187,11 +197,25 @@ def test_raise_quota(host: Host, cluster: Cluster) -> None:
     restart_with_quota(host, cluster, cluster.run.hosts(Role.FINAL_MEMBERS), after=51)
 
 
+@step(58.75, "Restart the member with the corrected settings", on=AlignSettings.role(), when=QUORUM)
+def test_correct_settings(host: Host, cluster: Cluster) -> None:
+    """A member with fewer APIs or lower limits refuses requests that the others accept."""
+    repair = AlignSettings(cluster.run)
+    values = repair.values_for(host.facts)
+    is_paused = restart_with_edit(host, cluster, repair, cluster.diagnosis.members, after=13.4)
+    with postcondition("the member has the same APIs and limits as the others"):
+        pending = repair.values_for(read_settings(host))
+        assert not pending, f"etcd is running with another {', '.join(pending)}."
+        note_each([INSTALLER_TASK.format(*item) for item in values.items()], topic="manual-task")
+    if is_paused:
+        wait_for_api_server(host, cluster)
+
+
 @step(73.4, "List the task that keeps the new quota", on=RaiseQuota.role(once=True), when=FROM_SURVIVOR)
 def test_list_quota_task(cluster: Cluster) -> None:
     """Requorum edits the files that etcd reads, and not the sources from which an installer writes them."""
     with postcondition("the task is listed"):
-        note(INSTALLER_TASK.format(RaiseQuota(cluster.run).quota), topic="manual-task")
+        note(INSTALLER_TASK.format("quota-backend-bytes", RaiseQuota(cluster.run).quota), topic="manual-task")
 
 
 # The details of the steps above
@@ -223,10 +247,39 @@ def defragment_in_turns(cluster: Cluster, members: Sequence[str], *, is_outage: 
 def restart_with_quota(
     host: Host, cluster: Cluster, members: Iterable[str], *, after: float, is_alarmed: bool = False
 ) -> None:
-    """Stop etcd, edit its quota and start it, unless it has the quota. An edit of a running pod would restart it too."""
-    repair, peers = RaiseQuota(cluster.run), [name for name in members if name != host.name]
-    control_plane, paused = internal.ControlPlane(cluster.run), list[str]()
+    """Restart etcd with the new quota, unless it has that quota or can wait for the joins."""
+    repair = RaiseQuota(cluster.run)
     is_postponed = False
+
+    def postpone(facts: HostFacts) -> bool:
+        nonlocal is_postponed
+        is_postponed = is_alarmed and repair.can_postpone_restart(facts)
+        return is_postponed
+
+    is_paused = restart_with_edit(host, cluster, repair, members, after=after, postpone=postpone)
+    if is_postponed:
+        return
+    with postcondition("the member has the new quota"):
+        assert repair.is_in_effect(read_settings(host)), "etcd is running with a smaller quota."
+    if is_paused and not is_alarmed:  # An API server may need writes to become ready.
+        wait_for_api_server(host, cluster)
+
+
+def restart_with_edit(
+    host: Host,
+    cluster: Cluster,
+    repair: SettingRepair,
+    members: Iterable[str],
+    *,
+    after: float,
+    postpone: Callable[[HostFacts], bool] = lambda _: False,
+) -> bool:
+    """Stop etcd, edit its settings and start it, if that is pending. Return whether the host's API server restarted too.
+
+    The stop comes first, because an edit of a running pod would restart it too.
+    """
+    peers = [name for name in members if name != host.name]
+    control_plane, paused = internal.ControlPlane(cluster.run), list[str]()
 
     def start_again(executor: Executor) -> str:
         executor.apply(operations.space.start(host.facts))
@@ -243,32 +296,32 @@ def restart_with_quota(
         listed = host.etcd.members
         assert len(peers) >= min(listed.quorum, len(listed.voters) - 1), f"{len(peers) + 1} members are running."
     with action(
-        "restart etcd with the new quota-backend-bytes, unless it has that quota",
+        "restart etcd with the new settings, unless it has them",
         otherwise=host.etcd.log_advice,
         rollback=start_again,
     ) as executor:
-        facts = read_quota_facts(host)
-        if is_postponed := is_alarmed and repair.can_postpone_restart(facts):
+        facts = read_settings(host)
+        if postpone(facts):
             note("The quorum needs this member, so it will restart after the joins.")
         elif repair.is_pending_on(facts):
-            edits = operations.space.raise_quota(facts, repair.quota)
+            edits = repair.edit(facts)
             if pause := control_plane.stop_for_member_restart(host.name):
                 paused.append(host.name)
             executor.apply([*pause, *operations.etcd.stop(facts), *edits, *operations.space.start(facts)])
             executor.apply(control_plane.start(paused))
     with postcondition("the member serves a linearizable read", otherwise=host.etcd.log_advice):
         wait_until_healthy(host.etcd)
-    if is_postponed:
-        return
-    with postcondition("the member has the new quota"):
-        assert repair.is_in_effect(read_quota_facts(host)), "etcd is running with a smaller quota."
-    if paused and not is_alarmed:  # An API server may need writes to become ready.
-        with postcondition("the host's API server is ready, so the next one can stop"):
-            wait_for(control_plane.verifier(paused).check_ready, [], timeout=240)
+    return bool(paused)
 
 
-def read_quota_facts(host: Host) -> HostFacts:
-    """Read everything again on which a member's quota depends."""
+def wait_for_api_server(host: Host, cluster: Cluster) -> None:
+    """Require that the API server which has restarted with this member is ready again."""
+    with postcondition("the host's API server is ready, so the next one can stop"):
+        wait_for(internal.ControlPlane(cluster.run).verifier([host.name]).check_ready, [], timeout=240)
+
+
+def read_settings(host: Host) -> HostFacts:
+    """Read everything again on which a member's effective settings depend."""
     return host.etcd.read_facts("conf", "unit", "process", "api")
 
 

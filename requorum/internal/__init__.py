@@ -76,6 +76,7 @@ from requorum.hosts.procedures.quota.procedure import FreeSpace, RaiseQuota
 from requorum.hosts.procedures.registry import uncorrected
 from requorum.hosts.procedures.restart_order import Moment
 from requorum.hosts.procedures.scripts.checks import check_launcher_scripts, try_fence
+from requorum.hosts.procedures.settings import AlignSettings, SettingRepair
 from requorum.hosts.procedures.start.fixture import Starter
 from requorum.hosts.procedures.start.procedure import with_wrong_owner
 from requorum.hosts.procedures.v2.fixture import V2Store

@@ -111,7 +111,8 @@ def _rank_for_check(diagnosis: Diagnosis, observed: Sequence[Problem]) -> Causes
         return find_causes(blocking, independent)
     # The recovery comes next, even if no problem describes what it repairs.
     repaired = diagnosis.plan(Repairable).faults
-    others = [problem for problem in dict.fromkeys(independent) if problem not in repaired]
+    faults = {replace(problem, remedy="") for problem in repaired}  # A step may advise a repair by hand.
+    others = [problem for problem in dict.fromkeys(independent) if replace(problem, remedy="") not in faults]
     if any(problem.code in URGENT for problem in others):
         return find_causes([], [*others, *repaired])
     return Causes(repaired, others=tuple(others))

@@ -77,6 +77,7 @@ MEANINGS = {
     "test_restart_with_certificates": Meaning("restart", "serving", "restarting", unverified="started"),
     "test_restart_forced_member": Meaning("restart", "serving", "restarting"),
     "test_raise_quota": Meaning("restart", "serving", "restarting"),
+    "test_correct_settings": Meaning("restart", "serving", "restarting"),
     "test_raise_full_member_quota": Meaning("restart", "serving", "restarting"),
     "test_remove_member_probe": Meaning("restart", "serving", "restarting"),
     "test_bump_revision": Meaning("bump", "serving", "restarting"),

@@ -65,6 +65,11 @@ class Shared:
     is_partial: bool = False
     """Only a part of the value is compared and shown, so it cannot be copied from another member."""
 
+    @property
+    def can_be_raised(self) -> bool:
+        """A recovery may correct it, because the highest value refuses no client that the member accepts now."""
+        return self.refuses and self.prefers_most
+
 
 # Members that serve evidently accept each other, so no setting of the peer port counts as refusing.
 SHARED = {
@@ -90,9 +95,23 @@ SHARED = {
 
 
 @dataclass(frozen=True)
+class Correction:
+    """The edit that ends a failure."""
+
+    problem: Problem
+    setting: str
+    present: str
+    wanted: str
+
+    def describe(self) -> str:
+        return f"`{self.setting}` will change from {self.present} to {self.wanted}."
+
+
+@dataclass(frozen=True)
 class Differences:
     failures: list[Problem] = field(default_factory=list)
     warnings: list[Problem] = field(default_factory=list)
+    corrections: list[Correction] = field(default_factory=list)
 
 
 def compare_serving(members: Sequence[MemberSettings]) -> Differences:
@@ -106,11 +125,14 @@ def compare_serving(members: Sequence[MemberSettings]) -> Differences:
             refuses = False  # With a CA, etcd demands a certificate in any case.
         for member in serving:
             if summary := _describe_difference(member, name, values):
-                remedy = _advise(member, name, _choose(name, values))
+                wanted = _choose(name, values)
                 if refuses:
                     summary += " So one member can refuse clients or requests that another accepts."
                 problems = differences.failures if refuses else differences.warnings
-                problems.append(Problem("settings-differ", member.name, summary, remedy))
+                problem = Problem("settings-differ", member.name, summary, _advise(member, name, wanted))
+                problems.append(problem)
+                if shared.can_be_raised:
+                    differences.corrections.append(Correction(problem, name, values[member.name], wanted))
     return differences
 
 

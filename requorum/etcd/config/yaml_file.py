@@ -16,7 +16,10 @@ from requorum.etcd.config.traced import Char, Span, Splice
 
 _SECTIONS = {"client-transport-security": "", "peer-transport-security": "peer-"}
 _TLS_KEYS = ("cert-file", "key-file", "trusted-ca-file", "ca-file", "client-cert-auth", "auto-tls")
-_TYPED = ("force-new-cluster", "heartbeat-interval", "election-timeout", "quota-backend-bytes", "enable-v2")
+_TYPED = (
+    "force-new-cluster", "heartbeat-interval", "election-timeout", "quota-backend-bytes",
+    "enable-v2", "enable-grpc-gateway", "max-request-bytes", "max-txn-ops",
+)  # fmt: skip
 """Settings that are not strings, and so must not be quoted."""
 
 

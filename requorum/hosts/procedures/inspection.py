@@ -16,6 +16,7 @@ from requorum.etcd.alarms import CORRUPT, NOSPACE
 from requorum.hosts.diagnosis.hazards.misplaced_data import describe_extra_writes
 from requorum.hosts.diagnosis.preflight.capacity import has_alarm
 from requorum.hosts.diagnosis.remembered import find_lost_in_markers, recall_decisions
+from requorum.hosts.diagnosis.verdict.result import HostDiagnosis
 from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.facts.without_member import KUBEADM_JOIN, HostWithoutMember, emptied_hosts
 from requorum.hosts.procedures.decision import check_reports, decide, find_problems, give_verdict
@@ -23,6 +24,7 @@ from requorum.hosts.procedures.outlook import look_ahead
 from requorum.hosts.procedures.overtaken import end_overtaken_repairs
 from requorum.hosts.procedures.performance import correct_activities, correct_positions, list_given_up, measure_members
 from requorum.hosts.procedures.registry import Procedures, accept_changed_hosts, check_backups
+from requorum.hosts.procedures.settings import AlignSettings
 from requorum.hosts.recovery import locks
 from requorum.hosts.recovery.run import Run
 from requorum.hosts.survey.checkpoint import take_hosts_checkpoint
@@ -42,7 +44,7 @@ from requorum.inventory.amend import advise_hosts_block, advise_retirement
 from requorum.run.diagnosis import SETTLE_SECONDS
 from requorum.run.earlier_runs import outline_earlier_runs, read_earlier_flags
 from requorum.run.performance.assessment import add_performance
-from requorum.run.performance.findings import Relief
+from requorum.run.performance.findings import Performance, Relief
 from requorum.run.performance.procedure import describe_defragmentation
 from requorum.run.unknown import UnreachableHost
 from requorum.run.verdict import Verdict
@@ -88,9 +90,27 @@ def examine(run: Run, *, may_go_ahead: bool = False) -> None:
             run.adopt(refusal)
     if run.gives_all_clear:
         run.adopt(run.current_diagnosis.refused(check_backups(run)))
+    if _is_idle(run, performance):
+        _offer_settings(run, verdict, notes)
     run.adopt(add_performance(run, run.current_diagnosis, performance, list_given_up(run, run.current_diagnosis)))
     if run.mode == "plan":
         run.make_model()
+
+
+def _is_idle(run: Run, performance: Performance) -> bool:
+    """Return whether the run would end with nothing to do, and with no finding that a restart could make worse."""
+    if run.current_diagnosis.verdict is not Verdict.HEALTHY or not run.current_diagnosis.may_continue:
+        return False
+    if run.request.defragment or performance.relief or performance.size.failures:
+        return False
+    return not performance.speed.failures and not performance.on_slow_disks
+
+
+def _offer_settings(run: Run, verdict: HostDiagnosis, notes: Sequence[str]) -> None:
+    """Let the run correct settings that differ, unless it would then refuse."""
+    offer = AlignSettings(run).offer(verdict)
+    if offer.repairs and (diagnosis := decide(run, offer, notes)).acts:
+        run.adopt(diagnosis)
 
 
 def _survey_until_settled(run: Run, may_go_ahead: bool) -> tuple[str, ...]:

@@ -29,6 +29,7 @@ from requorum.hosts.procedures.repair import Repair
 from requorum.hosts.procedures.replace import ReplaceMembers
 from requorum.hosts.procedures.restore.preflight import check_restorable as check_restorable
 from requorum.hosts.procedures.restore.salvage.procedure import SalvageProcedure
+from requorum.hosts.procedures.settings import AlignSettings
 from requorum.hosts.procedures.start.procedure import StartRepair
 from requorum.hosts.procedures.v2.fixture import V2Store as V2Store
 from requorum.hosts.recovery.run import Run
@@ -44,6 +45,7 @@ REPAIRS: list[type[Repair]] = [
     FreeSpace,
     RaiseQuota,
     StartRepair,
+    AlignSettings,  # It gives way to every other repair.
 ]
 """In the order in which they are diagnosed and described. The numbers of their steps decide when they run.
 

@@ -16,7 +16,6 @@ from requorum.etcd.alarms import can_keep_history, has_room
 from requorum.etcd.storage.errors import DataError
 from requorum.etcd.storage.usage import Usage
 from requorum.hosts.diagnosis.assessment.capabilities import FREE_SPACE, REPLACE
-from requorum.hosts.diagnosis.hazards.deleted_data import check_data_directory
 from requorum.hosts.diagnosis.preflight.capacity import (
     QUOTA,
     advise_quota,
@@ -27,7 +26,6 @@ from requorum.hosts.diagnosis.preflight.capacity import (
     is_out_of_space,
     running_quota,
 )
-from requorum.hosts.diagnosis.preflight.start_failures import start_obstacles
 from requorum.hosts.diagnosis.verdict.members import may_join
 from requorum.hosts.diagnosis.verdict.result import HostDiagnosis
 from requorum.hosts.facts.host import HostFacts
@@ -40,15 +38,16 @@ from requorum.hosts.procedures.quota.facts import (
     read_compact_revision,
 )
 from requorum.hosts.procedures.repair import Repair
-from requorum.hosts.procedures.restart_order import PAUSE_NOTICE, Moment, can_spare_a_member, can_wait_for_joins
+from requorum.hosts.procedures.restart_order import Moment, can_spare_a_member, can_wait_for_joins
+from requorum.hosts.procedures.settings import SettingRepair
 from requorum.hosts.recovery.roles import Role, Roles
 from requorum.hosts.recovery.run import Run
 from requorum.remote import RemoteError
+from requorum.run.change import Change
 from requorum.run.description import Item
 from requorum.run.diagnosis import RepairWork
 from requorum.run.performance.findings import Relief
 from requorum.run.performance.procedure import PAUSE_WARNING
-from requorum.run.unknown import MissingFactError
 from requorum.run.verdict import Verdict
 
 # The keys and values of the details that the repairs record in the marker. A resumed run reads them.
@@ -258,7 +257,7 @@ class FreeSpace(Repair):
         return rules.check_file_fits(database_bytes(current), current, rules.effective_quota(current))
 
 
-class RaiseQuota(Repair):
+class RaiseQuota(SettingRepair):
     """Give every member at least the quota that `--quota` asks for."""
 
     name, title = "quota", "Raise the quota"
@@ -302,8 +301,8 @@ class RaiseQuota(Repair):
         """Return whether the quorum can spare a member only once the other hosts have joined."""
         return can_wait_for_joins(roles) and not can_spare_a_member(roles, Moment.AFTER_REMOVALS)
 
-    def find_restarted(self) -> list[str]:
-        return list(self.work.hosts)
+    def edit(self, facts: HostFacts) -> list[Change]:
+        return operations.raise_quota(facts, self.quota)
 
     def can_postpone_restart(self, current: HostFacts) -> bool:
         """Return whether a defragmented member keeps its old quota during the joins.
@@ -316,19 +315,17 @@ class RaiseQuota(Repair):
 
     def describe(self) -> str:
         if not FreeSpace(self.run).members:
-            pause = "" if can_spare_a_member(self.run, Moment.AFTER_JOINS) else f" {PAUSE_NOTICE}"
+            pause = self._describe_pause(Moment.AFTER_JOINS)
         elif self.is_better_after_joins(self.run):
             pause = (
                 " The other hosts will join first, if the old quota is known to have room after the compaction. "
                 "Otherwise reads and writes will pause during each restart."
             )
         else:
-            pause = "" if can_spare_a_member(self.run, Moment.AFTER_REMOVALS) else f" {PAUSE_NOTICE}"
-        if set(self.run.hosts(Role.KUBERNETES)) & set(self.run.hosts(Role.PODS)):
-            pause += " An API server that uses only its own host's member will restart with it."
+            pause = self._describe_pause(Moment.AFTER_REMOVALS)
         return (
             f"{QUOTA} will be raised to {self.quota} ({readable(self.quota)}). "
-            f"Running members will be restarted one at a time.{pause}"
+            f"Running members will be restarted one at a time.{pause}{self._describe_api_servers()}"
         )
 
     def obstacles(self, diagnosis: HostDiagnosis) -> Iterator[Problem]:
@@ -353,20 +350,8 @@ class RaiseQuota(Repair):
         return f"run:\n  {invocation.plain('recovery', Decisions(quota=int(quota)))}"
 
     def _why_not_editable(self, facts: HostFacts) -> str:
-        if not facts.advisor.edits_settings and configured_quota(facts) < self.quota:
-            return f"Requorum does not change {facts.conf.place}."
-        if has_quota_flag(facts) and configured_quota(facts) < self.quota:
-            return f"a flag on etcd's command line overrides {facts.conf.path}."
-        try:
-            operations.raise_quota(facts, self.quota)
-        except MissingFactError as error:
-            return str(error)
-        return ""
-
-    def check_can_restart(self, facts: HostFacts) -> list[Problem]:
-        """Return why a member that is serving now would not start again."""
-        is_serving = facts.api.is_healthy and facts.name in self.run.current_diagnosis.members
-        return [*start_obstacles(facts), *check_data_directory(facts)] if is_serving else []
+        is_written = configured_quota(facts) >= self.quota
+        return self._find_edit_obstacle(facts, has_flag=has_quota_flag(facts), is_written=is_written)
 
     def remarks(self) -> Iterator[str]:
         """Yield why `--quota` has had no effect, if it has had none."""
