@@ -11,6 +11,8 @@ from requorum.common.problems import Problem
 from requorum.etcd.config import yaml_file
 from requorum.etcd.config.agreement import SHARED, compare_serving
 from requorum.hosts.facts.host import HostFacts
+from requorum.hosts.facts.marker import Marker
+from requorum.hosts.operations.marker import marker_for
 from requorum.hosts.procedures import inspection
 from requorum.hosts.procedures.settings import AlignSettings
 from requorum.hosts.recovery.fixtures.baseline import HostBaseline
@@ -20,13 +22,16 @@ from requorum.run.verdict import Verdict
 from tests.unit.builders import conf, emptied, healthy, leaderless, name, names, stopped, unreachable
 from tests.unit.hosts.procedures.quota.full_members import GIB, Examine, codes
 from tests.unit.hosts.procedures.quota.full_members import examine as examine
-from tests.unit.hosts.procedures.test_unfinished_repairs import marked
 
 
 def member(n: int, **variables: str) -> HostFacts:
     facts = healthy(n)
     process = replace(facts.processes[0], environ={**facts.processes[0].environ, **variables})
     return replace(facts, conf=conf(n, **variables), processes=(process,))
+
+
+def marked(marker: Marker, *hosts: HostFacts) -> list[HostFacts]:
+    return [replace(facts, marker=marker_for(healthy(n), marker)) for n, facts in enumerate(hosts)]
 
 
 def raised(n: int) -> HostFacts:
