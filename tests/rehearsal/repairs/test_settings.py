@@ -2,10 +2,9 @@
 
 from __future__ import annotations
 
-from lab import wait
 from tests.rehearsal.conftest import Labs
 from tests.rehearsal.helpers.quotas import assert_complete, assert_repaired
-from tests.rehearsal.helpers.runbook_runs import assert_cluster_complete, assert_outcome, run
+from tests.rehearsal.helpers.runbook_runs import assert_outcome, run
 
 
 def test_the_higher_limit_reaches_every_layout(labs: Labs) -> None:
@@ -13,7 +12,7 @@ def test_the_higher_limit_reaches_every_layout(labs: Labs) -> None:
     lab.run("etcd-1", "echo 'max-txn-ops: 256' >> /etc/etcd/etcd.conf.yml && systemctl restart etcd")
     lab.run("etcd-2", "sed -i 's/^ExecStart=[^ ]*/& --max-txn-ops=1024/' $(systemctl show -P FragmentPath kv-store)")
     lab.run("etcd-2", "systemctl daemon-reload && systemctl restart kv-store")
-    wait.until_passes(lambda: assert_cluster_complete(lab, []), "the restarted members serve", within=60)
+    lab.wait_healthy(list(lab.hosts), within=60)
     assert_repaired(run(lab), "unfinished", "from 128 to 1024", "from 256 to 1024", "REPAIRED")
     lab.run("etcd-1", "grep -x 'max-txn-ops: 1024' /etc/etcd/etcd.conf.yml")
     assert_complete(lab, [])
