@@ -161,6 +161,11 @@ def subcommand(arguments: str) -> str:
     return " ".join([*(program_of(typed()) or COMMAND), arguments])
 
 
+def own_prefixes() -> tuple[str, ...]:
+    """Return how the commands of Requorum that this run advises can begin."""
+    return (subcommand(""),) if is_command() else (subcommand(""), "pytest runbook/", "pytest checks/")
+
+
 def _without_path(argv: Sequence[str]) -> list[str]:
     argv = list(argv)
     for index, word in enumerate(argv):

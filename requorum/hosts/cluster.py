@@ -129,8 +129,8 @@ class HostCluster(ManagedCluster[Run]):
     def list_members(self) -> Sequence[Sequence[str]]:
         return survey.list_members(self.run)
 
-    def members_table(self) -> str:
-        return survey.members_table(self.run)
+    def last_indexes(self) -> dict[str, int]:
+        return survey.last_indexes(self.run)
 
     def versions(self) -> dict[str, list[str]]:
         hosts: dict[str, list[str]] = {}

@@ -17,7 +17,6 @@ from requorum.common.request import Request
 from requorum.common.text import plural
 from requorum.inventory import Inventory
 from requorum.plugin.deployments import IMPLEMENTATIONS
-from requorum.plugin.output.layout import table
 from requorum.plugin.output.screen import Write
 from requorum.plugin.steps.definition import SiteRoles, Step
 from requorum.plugin.steps.failure import Failure
@@ -36,7 +35,7 @@ class Console:
 
     config: pytest.Config
     write: Write
-    status: Callable[[str], None] | None = None
+    status: Callable[[str], None]
     """Shows a line until the next call replaces it."""
 
 
@@ -107,9 +106,9 @@ class ManagedCluster(ABC, Generic[SomeRun_co]):
     def has_serving_member(self) -> bool:
         """Return whether any member served a linearizable read in the survey."""
 
-    def members_table(self) -> str:
-        """Return the table of the members in the full form."""
-        return table(self.list_members())
+    def last_indexes(self) -> dict[str, int]:
+        """Return the index of each member's last Raft entry, as far as the survey has read it."""
+        return {}
 
     @abstractmethod
     def versions(self) -> dict[str, list[str]]:

@@ -13,6 +13,7 @@ import pytest
 from requorum.audit.journal.file import JOURNAL_REMEDY, JournalError
 from requorum.audit.journal.records import Mode, StepOutcome
 from requorum.audit.report.terms import display_name
+from requorum.common import invocation
 from requorum.common.request import Request
 from requorum.common.text import visible
 from requorum.inventory import Inventory
@@ -21,22 +22,28 @@ from requorum.plugin import options, passwords, signals
 from requorum.plugin.cluster import Console, EarlyChangeError, implementation_for
 from requorum.plugin.evidence import Evidence, loading_renderers
 from requorum.plugin.outcome import RERUN, UNCHANGED, Tally, describe_run_changes, end_of, has_begun, outcome, tally
-from requorum.plugin.output import last_block
-from requorum.plugin.output.alike import with_alike
-from requorum.plugin.output.confirm import NotConfirmedError, check_version, confirm, plan_summary, resurvey_if_stale
+from requorum.plugin.output.confirm import (
+    NotConfirmedError,
+    check_version,
+    confirm,
+    describe_plan,
+    plan_summary,
+    resurvey_if_stale,
+)
 from requorum.plugin.output.layout import labelled, sentence, unique
-from requorum.plugin.output.pytest_output import quieten_pytest, take_failures
+from requorum.plugin.output.pytest_output import list_failures, quieten_pytest
 from requorum.plugin.output.readiness import ASSUMPTION
 from requorum.plugin.output.screen import Screen
-from requorum.plugin.output.survey import describe_survey, reporting_progress
+from requorum.plugin.output.survey import reporting_progress
 from requorum.plugin.output.terminal import BriefFollower, Follower
 from requorum.plugin.plans.approval import Approval, PlanWriter
 from requorum.plugin.run_hooks import hooks_of
 from requorum.plugin.scheduling import barriers
 from requorum.plugin.scheduling.runner import StepRunner, failure_of, step_id
-from requorum.plugin.screens.ending import Ending, show_ending
+from requorum.plugin.screens.ending import Ending, count_preconditions, show_ending
 from requorum.plugin.screens.names import HostNames
 from requorum.plugin.screens.next_step import Stop, with_next_step
+from requorum.plugin.screens.problems import show_problems
 from requorum.plugin.screens.state import show_state
 from requorum.plugin.steps.failure import failure_block
 from requorum.remote import RemoteError
@@ -77,8 +84,8 @@ class Controller(StepRunner):
         super().__init__(config, run)
         self._screen = Screen(config)
         self._write = self._screen.write
-        self._is_brief = self._screen.is_brief
-        self._status = self._screen.status if self._is_brief else None
+        self._is_verbose = self._screen.is_verbose
+        self._status = self._screen.status
         self._console = Console(config, self._write, self._status)
         self._approval = Approval(config, run, self._write)
         self._plan_writer: PlanWriter | None = None
@@ -88,11 +95,12 @@ class Controller(StepRunner):
         self._failed: list[pytest.TestReport] = []
         self._cut_short: list[pytest.TestReport] = []
         self._refused: pytest.Session | None = None
-        self._plan_summary = ""
+        self._plan = self._plan_summary = ""
+        self._shown_errors: set[str] = set()
         self._copies = ""
         self._stop = Stop()
-        self._evidence = Evidence(config, run, self._write)
-        self._has_ended = self._has_last_block = False
+        self._evidence = Evidence(config, run, self._write, is_verbose=self._is_verbose)
+        self._has_ended = self._has_shown_ending = False
 
     @property
     def _procedure(self) -> Description[BaseRun]:
@@ -104,7 +112,7 @@ class Controller(StepRunner):
     def pytest_sessionstart(self, session: pytest.Session) -> None:
         """Survey, diagnose and get the confirmation, before any worker starts."""
         signals.install_handlers()
-        quieten_pytest(self._config, is_brief=self._is_brief)
+        quieten_pytest(self._config)
         for warning in self.run.inventory.warnings:
             self._write(labelled("warning", warning), "warning")
         try:
@@ -124,30 +132,34 @@ class Controller(StepRunner):
             raise options.usage_error(str(error), "Nothing was changed.") from None
         if self.run.checks_readiness and not self._config.option.collectonly:
             self._write(f"\n{labelled('assuming', ASSUMPTION)}")
-        if not self._is_brief:
-            self._write("")
-        option = self._config.option
-        if not option.collectonly:  # otherwise no step runs, and the journal would be deleted while it is followed
+        if (
+            not self._config.option.collectonly
+        ):  # otherwise no step runs, and the journal would be deleted while it is followed
             self._follower = self._new_follower()
             self._follower.start()
             hooks_of(self.run).begin_steps()
 
     def _new_follower(self) -> Follower:
         run = self.run
-        option = self._config.option
-        is_muted = options.IN_FLEET in self._config.stash and not options.shows_every_step(self._config)
-        refusals = getattr(option, "dist", "no") != "no"
-        if self._is_brief and not run.checks_readiness:
-            shorten = HostNames(run.inventory.all_names).shorten
-            return BriefFollower(run.journal, self._write, self.mode, self._screen.status, shorten, refusals=refusals)
-        return Follower(
+        is_muted = options.IN_FLEET in self._config.stash and not self._is_verbose
+        refusals = getattr(self._config.option, "dist", "no") != "no"
+        if self._is_verbose or run.checks_readiness:
+            return Follower(
+                run.journal,
+                (lambda text, tone: None) if is_muted else self._write,
+                self.mode,
+                refusals=refusals,
+                columns=self._screen.columns,
+                readiness=run.checks_readiness,
+            )
+        return BriefFollower(
             run.journal,
-            (lambda text, tone: None) if is_muted else self._write,
+            self._write,
             self.mode,
+            self._status,
+            HostNames(run.inventory.all_names).shorten,
             refusals=refusals,
-            verbose=option.verbose > 0,
-            columns=self._screen.columns,
-            readiness=run.checks_readiness,
+            lists_every_step=not (invocation.is_command() or is_muted),
         )
 
     def _prepare(self) -> None:
@@ -169,7 +181,8 @@ class Controller(StepRunner):
             needs = "A run that changes hosts needs --allow-untested-version."
             self._write(labelled("untested", note, "" if run.request.allow_untested_version else needs), "bold")
         if self.mode == "plan" and run.acts:
-            self._plan_summary = plan_summary(run, is_brief=self._is_brief)  # before the steps change the model
+            self._plan = describe_plan(run)  # before the steps change the model
+            self._plan_summary = plan_summary(run)
             self._plan_writer = PlanWriter(self._config, run, self.sites)
         if may_change and run.acts:
             self._confirm_unless_refused()
@@ -181,7 +194,7 @@ class Controller(StepRunner):
             if not hooks_of(self.run).run_early_steps(self._config):
                 return
         self._approval.require(self.sites)
-        confirm(run, self._config, self._write)
+        confirm(run, self._config, self._write, is_verbose=self._is_verbose)
         self.cluster.lock()
         with reporting_progress(run, self._write, self._status):
             resurvey_if_stale(run)
@@ -198,15 +211,12 @@ class Controller(StepRunner):
             self.cluster.require_unlocked(self._console)
 
     def _show_survey(self) -> None:
-        has_failure_blocks = not self._config.option.collectonly
-        shown_later = last_block.blocking_problems(self.run) if has_failure_blocks else ()
-        describe = show_state if self._is_brief else describe_survey
-        for text, tone in describe(self.run, shown_later):
+        for text, tone in show_state(self.run, is_verbose=self._is_verbose):
             self._write(text, tone)
         for item in self._procedure.listing():
-            self._write(labelled(*item) if self._is_brief else f"\n{labelled(*item)}")
-        if not has_failure_blocks:
-            for text in last_block.unshown_refusal(self.run, self._screen.is_shown):
+            self._write(labelled(*item))
+        if self._config.option.collectonly:  # A listing has no ending that could show them.
+            for text in show_problems(self.run, self._stop):
                 self._write(text)
 
     def _refuse(self, session: pytest.Session, why: str, advice: str) -> NoReturn:
@@ -215,14 +225,8 @@ class Controller(StepRunner):
         self._end(self.run.diagnosis, refused=f"{sentence(why)}\nNext: {advice}")
         total = tally(self.run.journal)
         changes = describe_run_changes(self.run.journal) if total.changed or total.unknown else UNCHANGED
-        if self._is_brief:
-            self._write_screen(changes, total)
-        else:
-            self._write("")
-            verdict = [labelled("verdict", self._last_record.verdict)] if self._last_record.verdict else []
-            others = last_block.unshown_refusal(self.run, self._screen.is_shown)
-            self._write_last_block(changes, [labelled("reason", why), labelled("next", advice), *others, *verdict])
-        self._has_last_block = True
+        self._write_ending(changes, total)
+        self._has_shown_ending = True
         self._refused = session
         raise session.Failed(why)  # unlike pytest.exit, this ends the session without a message from pytest
 
@@ -267,7 +271,8 @@ class Controller(StepRunner):
             self._journal_error_shown = True
 
     def _write_error(self, text: str, error: Exception) -> None:
-        cause = [] if self._screen.is_shown(str(error)) else [str(error)]
+        cause = [] if str(error) in self._shown_errors else [str(error)]
+        self._shown_errors.add(str(error))
         self._write(labelled("error", text, *cause), "failed")
 
     def interrupt(self) -> None:
@@ -298,10 +303,6 @@ class Controller(StepRunner):
         attached = filter(None, map(failure_of, self._failed))
         self._stop = Stop([failure for failure, _ in attached])
         code = self._end(final, status=int(session.exitstatus))
-        if self._is_brief:
-            self._failed = list(take_failures(self._config))
-        else:
-            self._remove_repeats_from_failures()
         if session.exitstatus in (pytest.ExitCode.OK, pytest.ExitCode.TESTS_FAILED, pytest.ExitCode.INTERRUPTED):
             session.exitstatus = code
 
@@ -399,51 +400,42 @@ class Controller(StepRunner):
             self._evidence.finish(self._last_record)
         return self._last_record.exit
 
-    def _remove_repeats_from_failures(self) -> None:
-        """Rewrite the failure blocks that pytest is about to print, so that each message appears only once."""
-        if self._config.option.tbstyle in ("no", "line"):  # pytest prints no blocks
-            return
-        failures = [attached[0] for attached in map(failure_of, self._failed) if attached]
-        for report in self._failed:
-            if attached := failure_of(report):
-                failure, run_changes = attached
-                if failure.problems and self._config.option.verbose <= 0:
-                    failure = with_alike(failure, failures)
-                report.longrepr = visible(failure.block(run_changes, self._screen.is_shown))
-            self._screen.remember(str(report.longrepr))
-
+    @pytest.hookimpl(trylast=True)
     def pytest_terminal_summary(self) -> None:
+        """Print the plan, whatever pytest has to say about a step, and the end of the screen."""
         if self._config.option.collectonly:
             return
-        if self._is_brief:
-            self._write_brief_ending()
-        else:
-            self._write_full_ending()
-        self._has_last_block = True
-
-    def _write_brief_ending(self) -> None:
-        """Print the plan, whatever pytest has to say about a step, and the end of the screen."""
         total = Tally()
         with suppress(JournalError):  # the outcome matters more than the lists of steps
             total = tally(self.run.journal)
-        others = []
-        cut_short = {report.nodeid for report in self._cut_short}  # The end of the screen describes them.
-        for report in self._failed:
+            if self.run.checks_readiness:
+                self._replace_pytests_counts(count_preconditions(self.run), is_good=self._last_record.exit == 0)
+        if self._plan_summary and self._is_verbose:
+            self._write(f"\n{self._plan_summary}\n")
+        if self._plan and self._last_record.exit == 0:
+            self._write(self._plan)
+        for text in self._describe_failures():
+            self._write(f"{text}\n")
+        self._write_ending(self._answer, total)
+        self._has_shown_ending = True
+
+    def _describe_failures(self) -> tuple[str, ...]:
+        """Return the output of the failed steps, and each failure that the ending does not describe. -v has them all."""
+        texts = []
+        cut_short = {report.nodeid for report in self._cut_short}
+        for report in list_failures(self._config):
             step = step_id(report.nodeid)
             if not failure_of(report) and report.nodeid not in cut_short:
-                others.append(f"{step}:\n{report.longrepr}")
-            others += [f"{name} of {step}:\n{text.rstrip()}" for name, text in report.sections if "std" in name]
-        if self._plan_summary and self._last_record.exit == 0:
-            self._write(self._plan_summary)
-        for text in unique(others):
-            self._write(f"{text}\n")
-        self._write_screen(self._answer, total)
+                texts.append(f"{step}:\n{report.longrepr}")
+            elif self._is_verbose:
+                texts.append(str(report.longrepr))
+            texts += [f"{name} of {step}:\n{text.rstrip()}" for name, text in report.sections if "std" in name]
+        return unique(texts)
 
-    def _write_screen(self, answer: str, total: Tally) -> None:
-        seal = self._evidence.lines[:1]
-        report = self._evidence.lines[1:]
-        if self._evidence.is_sealed and not (total.changed or total.unknown):
-            seal = []
+    def _write_ending(self, answer: str, total: Tally) -> None:
+        if self._is_verbose:
+            for text in show_problems(self.run, self._stop):
+                self._write(text)
         ending = Ending(
             self.run,
             self._last_record,
@@ -453,42 +445,26 @@ class Controller(StepRunner):
             final=self._final,
             stated_loss=self._evidence.stated_loss,
             notes=self._follower.notes if isinstance(self._follower, BriefFollower) else (),
-            evidence=[*self._describe_copies(), *self._approval.summary(), *seal, *report],
+            evidence=self._list_evidence(total),
+            is_verbose=self._is_verbose,
         )
         for text, tone in show_ending(ending):
             self._write(text, tone)
 
-    def _describe_copies(self) -> list[str]:
-        return [labelled("copies", self._copies)] if self._copies else []
-
-    def _write_last_block(self, answer: str, state: list[str]) -> None:
-        self._write(*last_block.outcome_line(self._last_record, answer, self._procedure.terms))
-        for text in (*state, *self._evidence.lines):
-            self._write(text, last_block.tone_of(text))
+    def _list_evidence(self, total: Tally) -> list[str]:
+        """Return the lines about the fetched copies, the approved plan, the seal and the report."""
+        copies = [labelled("copies", self._copies)] if self._copies else []
+        plan_file = self._plan_lines if self._is_verbose else []
+        seal = self._evidence.lines[:1]
+        if self._evidence.is_sealed and not (total.changed or total.unknown or self._is_verbose):
+            seal = []
+        return [*copies, *plan_file, *self._approval.summary(), *seal, *self._evidence.lines[1:]]
 
     @property
     def _answer(self) -> str:
         """The answer, without what the confirmation has listed as left unchanged."""
         listed = self._procedure.exceptions() if self.run.acts else ()
         return self._last_record.answer.removesuffix("".join(f"\n{line}" for _, line in listed))
-
-    def _write_full_ending(self) -> None:
-        ended = self._last_record
-        if self._plan_summary:
-            hint = "" if self._config.option.verbose > 0 else "\nAdd -v to see the contents of the changed files."
-            self._write(f"\n{self._plan_summary}{hint}")
-        lines = last_block.unshown_refusal(self.run, self._screen.is_shown)
-        counts: list[str] = []
-        with suppress(JournalError):  # the outcome matters more than the lists of steps
-            total = tally(self.run.journal)
-            lines = [*last_block.failed_steps(total.failed), *last_block.skipped_steps(total.skipped), *lines]
-            counts = last_block.counts(self.run, total)
-            if self.run.checks_readiness:
-                self._replace_pytests_counts(last_block.precondition_counts(self.run), is_good=ended.exit == 0)
-        lines += [*last_block.cluster_state(self.run, ended, self._final, self._evidence.stated_loss), *counts]
-        lines += [*self._describe_copies(), *self._plan_lines, *self._approval.summary()]
-        self._write("")
-        self._write_last_block(self._answer, lines)
 
     def _replace_pytests_counts(self, counts: str, *, is_good: bool) -> None:
         """Put these counts in pytest's last line, where each deferred step would otherwise count as passed."""
@@ -501,7 +477,7 @@ class Controller(StepRunner):
             with suppress(OSError, JournalError):  # the terminal may be gone
                 if not self._has_ended:  # a bug in `pytest_sessionstart`: pytest calls no other hook then
                     self._end(None, status=pytest.ExitCode.INTERNAL_ERROR)
-                if not self._has_last_block:  # pytest prints no summary after an internal or a usage error
+                if not self._has_shown_ending:  # pytest prints no summary after an internal or a usage error
                     self._write("\n".join(self._evidence.lines))
         self._evidence.close()
         super().pytest_unconfigure()

@@ -26,7 +26,7 @@ from requorum.common import invocation
 from requorum.inventory.ssh_client import home
 from requorum.plugin.alluredir import alluredir_of
 from requorum.plugin.output.layout import labelled
-from requorum.plugin.output.screen import Write, is_brief
+from requorum.plugin.output.screen import Write
 from requorum.run.base_run import BaseRun
 
 RENDERERS = ("requorum.audit.report.render", "requorum.audit.report.allure_page")
@@ -50,15 +50,15 @@ def _load_renderers() -> None:
 
 
 class Evidence:
-    def __init__(self, config: pytest.Config, run: BaseRun, write: Write) -> None:
+    def __init__(self, config: pytest.Config, run: BaseRun, write: Write, *, is_verbose: bool = False) -> None:
         self._alluredir, self._run, self._write = alluredir_of(config), run, write
-        self._is_brief = is_brief(config)
+        self._is_verbose = is_verbose
         self._signer: Signer | None = None
         self._descriptor: int | None = None
         self.stated_loss = ""
         """The headline of the loss in the reports; empty if they have none."""
         self.lines: list[str] = []
-        """The end of the last block: the seal and the report."""
+        """The lines about the seal and the report."""
         self.is_sealed = False
         with suppress(OSError):  # this lock keeps `render_missing` out; not every file system has it
             self._descriptor = os.open(run.folder, os.O_RDONLY | os.O_DIRECTORY)
@@ -153,7 +153,7 @@ class Evidence:
         run = self._run
         digest = write_seal(run.folder, seal_of(run.folder, ended.signer), self._signer)
         self.is_sealed = True
-        if self._is_brief:
+        if not self._is_verbose:
             return f"{digest} " + ("Signed." if ended.signer else "Unsigned.")
         return f"{digest}\n" + (f"Signed by {ended.signer}." if ended.signer else f"Unsigned. {ended.unsigned}")
 

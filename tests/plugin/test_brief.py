@@ -69,7 +69,7 @@ def test_a_site_step_with_a_shipped_number_has_its_own_line(project: Project, tm
 
 
 def test_verbose_keeps_the_full_listing(project: Project) -> None:
-    project.run("-v").assert_output(0, "test session starts", "control node: Look", "20 b: Touch", "20 c: Touch")
+    project.run("-v").assert_output(0, "control node: Look", "20 b: Touch", "20 c: Touch")
 
 
 @both

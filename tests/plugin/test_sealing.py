@@ -81,7 +81,7 @@ def test_a_refused_run_is_sealed(project: Project) -> None:
 
 @pytest.mark.parametrize(("error", "code"), [("KeyboardInterrupt", 2), ("ZeroDivisionError", 3)])
 def test_a_run_that_ends_in_the_survey_is_sealed(project: Project, error: str, code: int) -> None:
-    break_function(project, "plugin.controller", "describe_survey", error)
+    break_function(project, "plugin.controller", "show_state", error)
     result = project.run()
     assert result.exit == project.records(Ended)[-1].exit == code
     assert_sealed(project, result)

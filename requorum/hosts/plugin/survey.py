@@ -5,20 +5,18 @@ from __future__ import annotations
 from requorum.etcd.alarms import describe_alarms
 from requorum.hosts.diagnosis.hazards.other_process import other_processes
 from requorum.hosts.diagnosis.preflight.running import is_in_quorum
+from requorum.hosts.diagnosis.verdict.result import HostDiagnosis
 from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.facts.restore import has_restored_data
 from requorum.hosts.facts.without_member import EmptiedHost, HostWithoutMember
 from requorum.hosts.recovery import locks
 from requorum.hosts.recovery.run import Run
-from requorum.plugin.output.layout import table
 from requorum.run.performance.findings import Performance
 from requorum.run.unknown import UnreachableHost
 from requorum.run.verdict import Verdict
 
 SLOW_HOST_SECONDS = 1.0
 _READS = {"facts": "to respond", "data": "to send its WAL and database", "ports": "to probe the unreachable members"}
-_ETCD_WORDS = {"unhealthy": "does not serve", "failed": "has failed", "restarting": "keeps restarting"}
-_DATA_WORDS = {"none": "gone", "no WAL": "only a database", "empty": "has no writes"}
 
 
 def describe_wait(run: Run, began: float, now: float) -> list[str]:
@@ -45,65 +43,30 @@ def describe_wait(run: Run, began: float, now: float) -> list[str]:
     return [f"for {what} ({now - began:.0f} s so far)"]
 
 
-def members_table(run: Run) -> str:
-    """Return a table with one row per host of the inventory. A dash stands for a value that was not read."""
-    return table([("host", "reachable", "etcd state", "data", "last index"), *_list_rows(run)])
-
-
 def list_members(run: Run) -> list[tuple[str, str, str]]:
-    """Return that table in the operator's words, with the revision in place of the index."""
+    """Return a heading and one row for each host of the inventory. A dash stands for a value that was not read."""
     rows = [("host", "etcd", "data")]
-    for name, reachable, state, data, _ in _list_rows(run):
-        facts = run.reached.get(name)
-        status = facts.api.status if facts else None
-        if reachable != "yes":
-            rows.append((name, "unreachable" if reachable == "no" else reachable, "-"))
-        elif state == "unhealthy" and status is not None and not status.leader:
-            rows.append((name, "has no leader", _describe_data(run, facts, data)))
-        else:
-            rows.append((name, _ETCD_WORDS.get(state, state), _describe_data(run, facts, data)))
-    return rows
-
-
-def _describe_data(run: Run, facts: HostFacts | None, state: str) -> str:
-    if facts is not None and state == "no WAL" and not facts.db_only_revision:
-        return "gone"  # etcd creates an empty database when it starts without data.
-    if facts is None or state not in ("present", "stale", "restored", "other cluster"):
-        return _DATA_WORDS.get(state, state)
-    diagnosis = run.current_diagnosis
-    # Data is called intact only if it was read from disk, and the plan relies on it.
-    is_kept = diagnosis.acts and not diagnosis.restore and facts.name in (*diagnosis.members, *diagnosis.to_start)
-    if state == "present" and is_kept and facts.data is not None:
-        state = "intact"
-    if facts.api.status is not None:
-        return f"{state}, revision {facts.api.status.revision}"
-    return f"{state}, revision {facts.data.revision}" if facts.data and facts.data.revision else state
-
-
-def _list_rows(run: Run) -> list[tuple[str, str, str, str, str]]:
-    rows = []
     for name, facts in run.all_hosts.items():
         if isinstance(facts, EmptiedHost):
-            rows.append((name, "yes", "stopped", "none", "-"))
+            rows.append((name, "stopped", "gone"))
         elif isinstance(facts, HostWithoutMember):
-            rows.append((name, "yes", "unidentified", "-", "-"))
+            rows.append((name, "unidentified", "-"))
         elif isinstance(facts, UnreachableHost):
             failure = "error" if facts.is_local else "SSH error"
-            reachable = failure if facts.alive and not facts.jump else "no"
-            rows.append((name, reachable, "-" if name in run.survey else "client only", "-", "-"))
+            rows.append((name, failure if facts.alive and not facts.jump else "unreachable", "-"))
         elif isinstance(facts, HostFacts):
-            diagnosis = run.current_diagnosis
-            is_stale = name in diagnosis.stale_members
-            state, data = _etcd_state(facts), _data_state(facts, is_stale)
-            if name in diagnosis.plan(Performance).too_slow:
-                state = "too slow"
-            is_bare = facts.on_disk is not None and facts.on_disk.is_bare_control_plane
-            if name in diagnosis.other_cluster or is_bare:
-                state, data = "serving" if facts.api.is_healthy else state, "other cluster"
-            rows.append((name, "yes", state, data, _last_index(facts)))
+            rows.append(_describe_member(name, facts, run.current_diagnosis))
         else:
-            rows.append((name, "yes", "client only", "-", "-"))
+            rows.append((name, "client only", "-"))
     return rows
+
+
+def _describe_member(name: str, facts: HostFacts, diagnosis: HostDiagnosis) -> tuple[str, str, str]:
+    state = "too slow" if name in diagnosis.plan(Performance).too_slow else _etcd_state(facts)
+    is_bare = facts.on_disk is not None and facts.on_disk.is_bare_control_plane
+    if name in diagnosis.other_cluster or is_bare:
+        return name, "serving" if facts.api.is_healthy else state, _with_revision("other cluster", facts)
+    return name, state, _data_state(facts, diagnosis)
 
 
 def _etcd_state(facts: HostFacts) -> str:
@@ -115,14 +78,14 @@ def _etcd_state(facts: HostFacts) -> str:
     if is_in_quorum(facts) or facts.serves_others:
         return "in quorum"
     if len(facts.processes) > len(other_processes(facts)):
-        return "unhealthy"
+        return "has no leader" if status is not None and not status.leader else "does not serve"
     if facts.fenced:
         return "fenced"
     if facts.unit.active == "activating":
-        return "restarting" if _was_seen_restarting(facts) else "not running"
+        return "keeps restarting" if _was_seen_restarting(facts) else "not running"
     if facts.unit.runtime.runs_at_boot and facts.unit.runtime.node in ("inactive", "failed"):
         return "kubelet is down"
-    return "failed" if facts.unit.active == "failed" else "stopped"
+    return "has failed" if facts.unit.active == "failed" else "stopped"
 
 
 def _was_seen_restarting(facts: HostFacts) -> bool:
@@ -133,20 +96,35 @@ def _was_seen_restarting(facts: HostFacts) -> bool:
     return ending is not None and (ending.times > 1 or ending.restarts > 0)
 
 
-def _data_state(facts: HostFacts, is_stale: bool) -> str:
+def _data_state(facts: HostFacts, diagnosis: HostDiagnosis) -> str:
     if facts.data is not None and facts.data.error:
         return "in use" if facts.data.busy else "unreadable"
     if not facts.has_data:
-        return "no WAL" if facts.machine.has_database else "none"
+        # etcd creates an empty database when it starts without data.
+        return "only a database" if facts.machine.has_database and facts.db_only_revision else "gone"
     if facts.data is not None and facts.data.unwritten:
-        return "empty"
+        return "has no writes"
     if has_restored_data(facts):
-        return "restored"
-    return "stale" if is_stale else "present"
+        return _with_revision("restored", facts)
+    if facts.name in diagnosis.stale_members:
+        return _with_revision("stale", facts)
+    # Data is called intact only if it was read from disk, and the plan relies on it.
+    is_kept = diagnosis.acts and not diagnosis.restore and facts.name in (*diagnosis.members, *diagnosis.to_start)
+    return _with_revision("intact" if is_kept and facts.data is not None else "present", facts)
 
 
-def _last_index(facts: HostFacts) -> str:
-    """Return the index of the last WAL entry if the WAL was read, otherwise the Raft index that etcd reports."""
-    if facts.data is not None and facts.data.last is not None:
-        return str(facts.data.last[1])
-    return str(facts.api.status.raft_index) if facts.api.status is not None else "-"
+def _with_revision(state: str, facts: HostFacts) -> str:
+    if facts.api.status is not None:
+        return f"{state}, revision {facts.api.status.revision}"
+    return f"{state}, revision {facts.data.revision}" if facts.data and facts.data.revision else state
+
+
+def last_indexes(run: Run) -> dict[str, int]:
+    """Return the index of each host's last WAL entry if its WAL was read, otherwise the Raft index that etcd reports."""
+    indexes = {}
+    for name, facts in run.reached.items():
+        if facts.data is not None and facts.data.last is not None:
+            indexes[name] = facts.data.last[1]
+        elif facts.api.status is not None:
+            indexes[name] = facts.api.status.raft_index
+    return indexes

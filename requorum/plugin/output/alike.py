@@ -5,11 +5,9 @@ from __future__ import annotations
 import re
 from collections import Counter
 from collections.abc import Collection, Iterable, Sequence
-from dataclasses import replace
 
 from requorum.common.problems import Problem
 from requorum.plugin.output.layout import grouped, unique
-from requorum.plugin.steps.failure import Failure
 from requorum.remote import CONTROL_NODE_LABEL
 
 _INCIDENTAL = re.compile(
@@ -88,15 +86,3 @@ def merge_tasks(tasks: Iterable[str], hosts: Collection[str]) -> list[str]:
         subject, _, text = task.partition(": ")
         pairs.append((text, subject) if subject in hosts else (task, ""))
     return [f"{', '.join(names)}: {text}" if any(names) else text for text, names in grouped(pairs).items()]
-
-
-def with_alike(failure: Failure, failures: Iterable[Failure]) -> Failure:
-    """Return a failure with the problems and the advice of all hosts on which its phase failed in the same way."""
-    same = [
-        candidate
-        for candidate in failures
-        if (candidate.expected, candidate.codes) == (failure.expected, failure.codes)
-    ]
-    problems = [problem for alike in same for problem in alike.problems]
-    advice = merge_advice(((alike.host, text) for alike in same for text in alike.next_steps), problems)
-    return replace(failure, problems=merge_problems(problems), next_steps=advice)

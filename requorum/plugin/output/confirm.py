@@ -16,7 +16,7 @@ from requorum.etcd.versions import capabilities
 from requorum.plugin.cluster import cluster_of
 from requorum.plugin.output.layout import labelled, wrap
 from requorum.plugin.output.pytest_output import uncaptured
-from requorum.plugin.output.screen import Write, is_brief
+from requorum.plugin.output.screen import Write
 from requorum.plugin.run_hooks import hooks_of
 from requorum.plugin.screens.plan import show_plan
 from requorum.plugin.signals import STOP_SIGNALS, ignore_hang_up
@@ -63,10 +63,13 @@ def confirmation_text(run: BaseRun) -> str:
     return _render([*_consequences(run), *_broken_locks(run)])
 
 
-def plan_summary(run: BaseRun, *, is_brief: bool = False) -> str:
-    """Return the summary that ends `--plan`. It is the confirmation without the locks, which a plan never breaks."""
-    if is_brief:
-        return show_plan(run, list(_items(run)))
+def describe_plan(run: BaseRun) -> str:
+    """Return what the screen of `--plan` shows of the work. A plan never breaks a lock, so it names none."""
+    return show_plan(run, list(_items(run)))
+
+
+def plan_summary(run: BaseRun) -> str:
+    """Return every item of that work, for plan.json and for -v."""
     noun = cluster_of(run).procedures.leading.planned
     return _render([("", f"Summary: what a {noun} of cluster {run.inventory.cluster} will do"), *_items(run)])
 
@@ -110,16 +113,18 @@ def _broken_locks(run: BaseRun) -> Iterator[Item]:
         yield "Unlock", (f"{', '.join(hosts)}. The lock of {holder} will be broken.")
 
 
-def confirm(run: BaseRun, config: pytest.Config, write: Write) -> None:
-    """Show what will happen, get the confirmation and record it with the full text.
+def confirm(run: BaseRun, config: pytest.Config, write: Write, *, is_verbose: bool = False) -> None:
+    """Show what will happen, get the confirmation and record it with the full text, which only -v shows.
 
-    The text is shown even if the confirmation comes from the command line or the inventory.
+    The plan is shown even if the confirmation comes from the command line or the inventory.
 
     Raises:
         NotConfirmedError: the operator typed something else, or there is no terminal.
     """
     text = confirmation_text(run)
-    write(show_plan(run, [*_items(run), *_broken_locks(run)]) if is_brief(config) else f"\n{text}", "")
+    if is_verbose:
+        write(f"\n{text}\n", "")
+    write(show_plan(run, [*_items(run), *_broken_locks(run)]), "")
     listing = (labelled(*item) for item in cluster_of(run).procedures.leading.listing())
     text = "\n\n".join((*listing, text))  # the text refers to the listing, which is already on the screen
     ask(run, config, write, text, run.keep(CONFIRMATION, f"{text}\n".encode(errors="backslashreplace")))
@@ -137,7 +142,7 @@ def ask(run: BaseRun, config: pytest.Config, write: Write, text: str, file: str 
     if not run.inventory.confirm or run.request.confirm == cluster:
         how = f"--confirm {cluster}" if run.inventory.confirm else NOT_ASKED
         said = f"Confirmed by {how}." if run.inventory.confirm else f"Nobody is asked, because of {how}."
-        write(("" if is_brief(config) else "\n") + said, "")
+        write(said, "")
         record(how, given=True)
         return
     try:
@@ -147,14 +152,9 @@ def ask(run: BaseRun, config: pytest.Config, write: Write, text: str, file: str 
         raise
     if typed is None:
         record("no terminal to ask on", given=False)
-        how = (
-            f"run:\n  {_confirmed_command(cluster)}"
-            if is_brief(config)
-            else f"run the same command with `--confirm {cluster}`."
-        )
         raise NotConfirmedError(
             "This run needs confirmation, but there is no terminal to ask on.",
-            f"Read above what it will do. Then {how}",
+            f"Read above what it will do. Then run:\n  {_confirmed_command(cluster)}",
         )
     record("typed on the terminal", given=typed == cluster)
     if typed != cluster:

@@ -2,26 +2,28 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 from contextlib import contextmanager, nullcontext
 
 import pytest
 
+from requorum.common import invocation
 from requorum.plugin.output.progress_hooks import DISPLAY
 
 
-def quieten_pytest(config: pytest.Config, *, is_brief: bool) -> None:
-    """Turn off the header and the progress, and in the brief form the banners. Errors and warnings still appear."""
+def quieten_pytest(config: pytest.Config) -> None:
+    """Turn off pytest's header, progress, banners and failure blocks. Errors in the collection and warnings still appear."""
     reporter = config.pluginmanager.getplugin("terminalreporter")
     reporter.showfspath = False
     reporter.reportchars = "w"
     reporter._show_progress_info = False
     config.option.no_header = True
-    if not config.option.collectonly:  # In a listing, this setting would keep -q from printing the node IDs.
-        config._inicache["verbosity_test_cases"] = 0  # with -v, pytest would also print a line for each step
-    if not is_brief:
-        return
-    config.option.verbose = -2
+    if config.option.collectonly:
+        return  # The listing is pytest's own output, and depends on its verbosity.
+    config.option.verbose = -2 if invocation.is_command() else -1  # -1 keeps the last line, with pytest's counts.
+    config._inicache["verbosity_test_cases"] = 0
+    all_reports = reporter.getreports
+    reporter.getreports = lambda kind: [report for report in all_reports(kind) if not _is_of_step(report)]
     reporter._report_keyboardinterrupt = lambda: None
     write_sep = reporter.write_sep
     reporter.write_sep = lambda sep, *args, **kwargs: None if sep == "!" else write_sep(sep, *args, **kwargs)
@@ -32,15 +34,14 @@ def quieten_pytest(config: pytest.Config, *, is_brief: bool) -> None:
         config.pluginmanager.unregister(name="terminaldistreporter")
 
 
-def take_failures(config: pytest.Config) -> Sequence[pytest.TestReport]:
-    """Return the reports of the failed steps, and keep pytest from printing them."""
+def _is_of_step(report: object) -> bool:
+    return isinstance(report, pytest.TestReport)
+
+
+def list_failures(config: pytest.Config) -> list[pytest.TestReport]:
+    """Return the reports of the steps that pytest counts as failed."""
     stats = config.pluginmanager.getplugin("terminalreporter").stats
-    taken = []
-    for kind in ("failed", "error"):
-        reports = stats.get(kind, [])
-        taken += [report for report in reports if isinstance(report, pytest.TestReport)]
-        reports[:] = [report for report in reports if not isinstance(report, pytest.TestReport)]
-    return taken
+    return [report for kind in ("failed", "error") for report in stats.get(kind, ()) if _is_of_step(report)]
 
 
 @contextmanager

@@ -1,4 +1,4 @@
-"""The controller's output stream. It remembers what it has shown, so that no message has to be printed twice."""
+"""The controller's output stream."""
 
 from __future__ import annotations
 
@@ -11,9 +11,8 @@ import pytest
 from _pytest.config import create_terminal_writer
 
 from requorum.audit.progress_display import ProgressDisplay
-from requorum.common import invocation
 from requorum.common.text import visible
-from requorum.plugin.output.layout import flatten, set_width
+from requorum.plugin.output.layout import set_width
 from requorum.plugin.output.progress_hooks import ProgressHooks
 
 Write = Callable[[str, str], None]
@@ -28,15 +27,8 @@ _MARKUP = {
     "passed": "green",
     "bold": "bold",
 }
-_MIN_MESSAGE_LENGTH = 20
-"""Shorter texts never count as shown: they could match part of another message by chance."""
 MIN_WIDTH, MAX_WIDTH = 60, 120
-"""The brief form follows the terminal's width within these limits. A log gets the upper one."""
-
-
-def is_brief(config: pytest.Config) -> bool:
-    """Return whether the output has the brief form, which is the default of the `requorum` command."""
-    return invocation.is_command() and config.option.verbose <= 0 and not config.option.collectonly
+"""A screen follows the terminal's width within these limits. A log gets the upper one."""
 
 
 class Screen:
@@ -51,13 +43,12 @@ class Screen:
         self._writer = create_terminal_writer(config, stream)
         self._display = ProgressDisplay(stream)
         config.pluginmanager.register(ProgressHooks(config, self._display))
-        self._shown: list[str] = []
         self.columns = (os.get_terminal_size(stream.fileno()).columns or None) if stream.isatty() else None
         """The width of the terminal; None for a file or a pipe."""
-        self.is_brief = is_brief(config)
-        if self.is_brief:
-            set_width(max(MIN_WIDTH, min(self.columns or MAX_WIDTH, MAX_WIDTH)))
-            config.add_cleanup(set_width)
+        self.is_verbose: bool = config.option.verbose > 0
+        """-v was given. This is read early, because `quieten_pytest` changes the option."""
+        set_width(max(MIN_WIDTH, min(self.columns or MAX_WIDTH, MAX_WIDTH)))
+        config.add_cleanup(set_width)
 
     def status(self, text: str) -> None:
         """Show what is going on in a line that the next call replaces. A log gets nothing."""
@@ -67,13 +58,3 @@ class Screen:
         """Print a text at once, above any progress bars. It may quote hosts, so control characters are made visible."""
         marked = self._writer.markup(visible(text), **({_MARKUP[tone]: True} if tone in _MARKUP else {}))
         self._display.write(f"{marked}\n")
-        self.remember(text)
-
-    def remember(self, text: str) -> None:
-        """Count a text as shown, for example because pytest prints it."""
-        self._shown.append(flatten(visible(text)))
-
-    def is_shown(self, message: str) -> bool:
-        """Return whether this message has been shown, however it was wrapped."""
-        flat = flatten(visible(message))
-        return len(flat) >= _MIN_MESSAGE_LENGTH and any(flat in text for text in self._shown)

@@ -1,7 +1,7 @@
-"""Live progress: one line for each step and host, plus notes and waits.
+"""Live progress: one line for all the hosts on which a step ended in the same way, plus notes and long waits.
 
-The brief form has one line for all the hosts on which a step ended in the same way. The lines come from following the
-journal file, because pytest-xdist's workers cannot print.
+-v has a line for each step and host, and for each wait and planned change. The lines come from following the journal
+file, because pytest-xdist's workers cannot print.
 """
 
 from __future__ import annotations
@@ -51,7 +51,7 @@ _STATUS = {"passed": "ok", "failed": "FAILED", "interrupted": "stopped", "deferr
 _DRY_RUN_STATUS = {"plan": "planned", "preconditions": "ready"}
 """These replace "ok" for a step that was only simulated or checked, so that a log does not suggest it was applied."""
 SHOWN_ELSEWHERE = ("manual-task", "rolled-back", "rollback-failed", "postponed")
-"""The topics of notes that appear in the last block or in a failure block instead."""
+"""The topics of notes that appear at the end of the screen or in a failure block instead."""
 _INDENT = " " * 24
 """Continuation lines start below the host name."""
 LONG_WAIT_SECONDS = 10.0
@@ -59,11 +59,10 @@ LONG_WAIT_SECONDS = 10.0
 
 
 class Follower:
-    """Prints a run's journal from its first entry as it grows.
+    """Prints a run's journal from its first entry as it grows, in the detail of -v.
 
     Args:
         refusals: also print why the steps were refused. pytest prints that itself unless a worker found the reason.
-        verbose: in a plan, show the contents of the files that would change.
         columns: the terminal's width. Without one, a step's result always stays on one line, for grep.
         readiness: print one line for each precondition, instead of one for each step and host.
     """
@@ -75,12 +74,12 @@ class Follower:
         mode: Mode,
         *,
         refusals: bool = False,
-        verbose: bool = False,
         columns: int | None = None,
         readiness: bool = False,
     ) -> None:
         self._tail, self._write, self._mode = Tail(journal.path), write, mode
-        self._refusals, self._verbose, self._columns = refusals, verbose, columns
+        self._refusals = refusals
+        self._columns = columns
         self._readiness = Readiness() if readiness else None
         self._steps: dict[str, PlannedStep] = {}
         self._began: dict[str, str] = {}
@@ -169,7 +168,7 @@ class Follower:
                 self._print_commands("waiting", change.began, change.step, [what])
 
     def _print_planned_change(self, entry: Entry, record: ChangeEnded) -> None:
-        first, *rest = record.shown.splitlines() if self._verbose else without_file_contents(record.shown)
+        first, *rest = record.shown.splitlines()
         self._print_commands("plan", entry.at, record.step, [self._where(record) + first, *rest])
 
     def _where(self, change: ChangeReport | ChangeEnded) -> str:
@@ -199,23 +198,6 @@ class Follower:
             # The underscore keeps the number and its unit on one line.
             line = wrap(title + took.replace(" s)", "_s)"), prefix, _INDENT).replace("_s)", " s)")
         self._write(line, record.outcome)
-
-
-def without_file_contents(shown: str) -> list[str]:
-    """Return the lines of a change, with each unified diff reduced to one line that names the file."""
-    source = shown.splitlines()
-    lines: list[str] = []
-    in_diff = False
-    for line, following in zip(source, [*source[1:], ""], strict=True):
-        if line.startswith("--- ") and following.startswith("+++ "):
-            old, new, in_diff = line[4:], following[4:], True
-            lines.append(
-                f"remove {old}" if new == "/dev/null" else f"{'create' if old == '/dev/null' else 'edit'} {new}"
-            )
-        elif not in_diff or line[:1] not in " +-@\\":
-            in_diff = False
-            lines.append(line)
-    return lines
 
 
 def _time_taken(began: str, ended: str) -> str:
@@ -250,11 +232,12 @@ class _Wait:
 
 
 class BriefFollower(Follower):
-    """Prints the notes of a recovery, and the steps that changed or verified something. The last block explains the failures.
+    """Prints the notes of a recovery, and the steps that changed or verified something. The ending explains the failures.
 
     Args:
         status: shows what is running, in a line that the next call replaces.
         shorten: shortens the names in a list of hosts.
+        lists_every_step: print the other steps too, and those of a check or a plan.
     """
 
     def __init__(
@@ -266,8 +249,10 @@ class BriefFollower(Follower):
         shorten: Callable[[str], str],
         *,
         refusals: bool = False,
+        lists_every_step: bool = False,
     ) -> None:
         super().__init__(journal, write, mode, refusals=refusals)
+        self._lists_every_step = lists_every_step
         self._show_status, self._shorten = status, shorten
         self.notes: list[str] = []
         """The notes of a check or a plan. They are printed at its end, unless there is a failure to show."""
@@ -324,6 +309,7 @@ class BriefFollower(Follower):
 
     def _end(self, step: _Step, record: StepEnded) -> None:
         self._waits.pop(record.step, None)
+        self._blocked += record.outcome == "blocked"
         step.ended.add(record.step)
         step.results.append(record)
         if len(step.ended) == len(step.hosts):
@@ -331,6 +317,8 @@ class BriefFollower(Follower):
             self._print_step(step)
 
     def _is_listed(self, step: _Step, record: StepEnded) -> bool:
+        if self._lists_every_step:
+            return record.outcome != "blocked"
         if record.outcome in ("blocked", "skipped") or self._mode in ("checks", "plan"):
             return False
         if self._mode == "preconditions":
@@ -342,10 +330,14 @@ class BriefFollower(Follower):
     def _print_step(self, step: _Step) -> None:
         self._print_notes(step)
         took = _time_taken(step.began, step.last) if self._is_live and step.results else ""
-        results = [((self._status(end), end.outcome), end.host) for end in step.results if self._is_listed(step, end)]
-        for (status, tone), hosts in grouped(results).items():
+        results = []
+        for end in step.results:
+            if self._is_listed(step, end):
+                remark = f" ({end.reason.rstrip('.')})" if end.outcome == "skipped" else took
+                results.append(((self._status(end), end.outcome, remark), end.host))
+        for (status, tone, remark), hosts in grouped(results).items():
             text = ", on ".join(filter(None, (step.hosts[0].title, self._shorten(_names(step, hosts)))))
-            self._print_line(step, status, text + took, tone)
+            self._print_line(step, status, text + remark, tone)
         step.results.clear()
 
     def _print_notes(self, step: _Step) -> None:
@@ -354,11 +346,11 @@ class BriefFollower(Follower):
         step.notes.clear()
 
     def _print_line(self, step: _Step, status: str, text: str, tone: str) -> None:
-        if self._mode in ("checks", "plan"):
-            if status == "note":
-                self.notes.append(labelled(status, text))
-            else:
-                self._write(labelled(status, text), tone)
+        if self._mode in ("checks", "plan") and status == "note":
+            self.notes.append(labelled(status, text))
+            return
+        if self._mode in ("checks", "plan") and status == "waiting":
+            self._write(labelled(status, text), tone)
             return
         clock = f"{step.last[11:19]}Z".ljust(LABEL_WIDTH) if self._is_live else ""
         self._write(wrap(text, f"{clock}{status_and_number(status, step.hosts[0].number, 12)}  "), tone)
@@ -381,6 +373,8 @@ class BriefFollower(Follower):
         self._show_status("")
         for step in self._by_title.values():  # an interrupted step may not have ended on every host
             self._print_step(step)
+        if self._lists_every_step:
+            super()._finish()
 
 
 def _names(step: _Step, hosts: Collection[str]) -> str:

@@ -6,16 +6,17 @@ import re
 from collections.abc import Sequence
 from dataclasses import dataclass
 
-from requorum.audit.journal.records import Ended
+from requorum.audit.journal.file import SITE_PREFIX
+from requorum.audit.journal.records import Ended, PlannedStep
 from requorum.audit.report.terms import display_name
 from requorum.common import invocation
 from requorum.common.wording import command
 from requorum.etcd.tls.certificates import NO_CERTIFICATES
 from requorum.plugin.cluster import cluster_of
 from requorum.plugin.outcome import DONE, FIX, INTERRUPTED, NONE_CHOSEN, UNCHANGED, Tally
-from requorum.plugin.output import last_block
 from requorum.plugin.output.alike import merge_tasks
-from requorum.plugin.output.layout import flowed, grouped, labelled, unique
+from requorum.plugin.output.layout import LABEL_WIDTH, flowed, grouped, labelled, sentence, unique
+from requorum.plugin.output.readiness import Readiness
 from requorum.plugin.screens.choice import is_short
 from requorum.plugin.screens.names import HostNames
 from requorum.plugin.screens.next_step import Stop, describe_precautions, rank_problems
@@ -23,6 +24,17 @@ from requorum.plugin.steps.failure import EFFECTS
 from requorum.run.base_run import BaseRun
 from requorum.run.diagnosis import Diagnosis
 from requorum.run.verdict import Verdict
+
+_DRY_RUN_OUTCOMES = {"plan": "PLANNED", "preconditions": "READY", "checks": "PASSED"}
+_TONES = {
+    "cause": "failed",
+    "data loss": "warning",
+    "to do": "warning",
+    "next": "bold",
+    "rerun": "bold",
+    "then run": "bold",
+    "caution": "warning",
+}
 
 
 @dataclass(frozen=True)
@@ -41,6 +53,7 @@ class Ending:
     """The notes of a check or a plan, ready to print."""
     evidence: Sequence[str] = ()
     """The lines about the approved plan, the seal and the report."""
+    is_verbose: bool = False
 
     @property
     def has_changed(self) -> bool:
@@ -49,15 +62,27 @@ class Ending:
 
 def show_ending(ending: Ending) -> list[tuple[str, str]]:
     """Return the texts with their tones."""
-    run = ending.run
     ended = ending.ended
-    result = last_block.outcome_line(ended, _describe_result(ending), cluster_of(run).procedures.leading.terms)
-    details = [(text, last_block.tone_of(text)) for text in (*_describe_details(ending), *ending.evidence)]
-    after = [(text, last_block.tone_of(text)) for text in (*_describe_causes(ending), *_describe_next_step(ended))]
+    result = (labelled(_name_result(ending), _describe_result(ending)), "passed" if ended.exit == DONE else "failed")
+    details = [(text, _tone_of(text)) for text in (*_describe_details(ending), *ending.evidence)]
+    after = [(text, _tone_of(text)) for text in (*_describe_causes(ending), *_describe_next_step(ended))]
     # After a successful change, the details follow the result. Otherwise the result stays next to its cause.
     if ended.exit == DONE and ending.has_changed:
         return [("", ""), result, *details, *after]
     return [*details, ("", ""), result, *after]
+
+
+def _tone_of(line: str) -> str:
+    return _TONES.get(line[:LABEL_WIDTH].rstrip(), "")
+
+
+def _name_result(ending: Ending) -> str:
+    ended = ending.ended
+    if ended.exit == NONE_CHOSEN:
+        return "SKIPPED"
+    if ended.result == "recovered":
+        return cluster_of(ending.run).procedures.leading.terms.done
+    return _DRY_RUN_OUTCOMES.get(ended.result, ended.result.upper())
 
 
 def _describe_result(ending: Ending) -> str:
@@ -96,31 +121,88 @@ def _describe_details(ending: Ending) -> list[str]:
         # A run that changes hosts names those that it has left out in its answer.
         skipped = [(step, reason) for step, reason in ending.total.skipped if reason != NO_CERTIFICATES]
         if not ended.awaits:
-            lines += last_block.skipped_steps(skipped)
+            lines += _describe_skipped(skipped)
     if run.checks_readiness:
-        lines += last_block.counts(run, ending.total)
+        lines.append(labelled("total", f"preconditions: {count_preconditions(run)}"))
     if run.diagnosis is None:
         return lines
+    if ending.is_verbose:
+        lines += _describe_totals(ending)
     shows_no_plan = run.mode != "checks" and not run.acts
+    if ending.is_verbose:
+        shows_no_plan = not (run.acts and run.mode in ("recovery", "plan", "abort"))
     if ended.result == "recovered":
         lines += _describe_recovery(ending, names)
     elif shows_no_plan and run.diagnosis.verdict is Verdict.LOST and run.diagnosis.loss:
         lines.append(labelled("data loss", flowed(names.shorten(run.diagnosis.loss))))
-    if ending.has_changed and ended.exit != INTERRUPTED:
-        if members := last_block.describe_members(ended, ending.final):
+    if ending.is_verbose or (ending.has_changed and ended.exit != INTERRUPTED):
+        if members := _describe_members(ended, ending.final):
             lines.append(labelled("members", members))
-        lines += last_block.describe_writable(ended, ending.final)
-    if run.changes or run.acts:
+        lines += _describe_writable(ended, ending.final)
+    if ending.is_verbose:
+        lines += [labelled("to do", task) for task in ended.by_hand]
+    elif run.changes or run.acts:
         tasks = merge_tasks(ended.by_hand, run.inventory.all_names)
         lines += [labelled("to do", flowed(names.shorten_subject(task))) for task in tasks]
     return lines
+
+
+def _describe_totals(ending: Ending) -> list[str]:
+    """Return how the checks have ended, or how much a plan would change."""
+    total = ending.total
+    if ending.run.mode == "checks":
+        return [labelled("checks", f"{total.passed} passed, {len(total.failed)} failed, {len(total.skipped)} skipped")]
+    if ending.ended.exit == DONE and ending.run.mode == "plan" and ending.run.acts:
+        return [labelled("total", ending.answer.replace(f"\n{UNCHANGED}", ""))]
+    return []
+
+
+def count_preconditions(run: BaseRun) -> str:
+    """Return the counts of a healthy cluster's preconditions. Raises JournalError."""
+    return Readiness(entry.record for entry in run.journal.entries()).describe_counts()
+
+
+def _label(step: PlannedStep) -> str:
+    """Return a step's number. A site step can share that with any other, so it gets its title too."""
+    return f"{step.number} ({step.title})" if step.step.startswith(SITE_PREFIX) else str(step.number)
+
+
+def _describe_skipped(steps: Sequence[tuple[PlannedStep, str]]) -> list[str]:
+    """Return which steps were skipped on which hosts, and why. Steps with the same reason share a line."""
+    lines = []
+    for reason in unique(reason for _, reason in steps):
+        same = [step for step, why in steps if why == reason]
+        numbers = unique(map(_label, same))
+        hosts = sorted({display_name(step.host) for step in same})
+        where = f" on {', '.join(hosts)}" if len(same) == len(numbers) * len(hosts) else ""
+        lines.append(f"Step{'s' if len(numbers) > 1 else ''} {', '.join(numbers)}{where}: {sentence(reason)}")
+    return [labelled("skipped", *lines)] if lines else []
+
+
+def _describe_writable(ended: Ended, final: Diagnosis | None) -> list[str]:
+    """Return since when the cluster accepts writes, unless the final survey has found no healthy member."""
+    if not ended.writable_at or (final is not None and not ended.healthy):
+        return []
+    return [labelled("writable", f"since {ended.writable_at[:19]}Z{'' if ended.healthy else ', not rechecked'}")]
+
+
+def _describe_members(ended: Ended, final: Diagnosis | None) -> str:
+    """Return the health of the members. A count is given only if one was measured and the answer does not have it."""
+    if final is None:
+        return "not checked at the end"
+    if ended.healthy:
+        is_in_answer = ended.result in ("recovered", "healthy")
+        return "" if is_in_answer else f"{len(ended.healthy)} of {len(ended.healthy) + len(ended.missing)} healthy"
+    if final.reported_verdict is Verdict.DEGRADED:
+        return ""
+    return "no quorum" if final.verdict is Verdict.LOST or final.down else ""
 
 
 def _describe_recovery(ending: Ending, names: HostNames) -> list[str]:
     lines = []
     for procedure in cluster_of(ending.run).procedures.active:
         lines += [labelled(label, names.shorten(text)) for label, text in procedure.results()]
-    if (bump := ending.run.bump) and bump.amount:
+    if (bump := ending.run.bump) and (bump.amount or ending.is_verbose):
         lines.append(labelled("revision", bump.result))
     if ending.stated_loss:
         lines.append(labelled("data loss", f"{ending.stated_loss}."))
@@ -172,5 +254,5 @@ def _describe_next_step(ended: Ended) -> list[str]:
 
 def _has_manual_command(advice: str) -> bool:
     """Return whether advice has an indented line that is no command of Requorum."""
-    own = (invocation.subcommand(""), invocation.plain("plan").split()[0])
+    own = invocation.own_prefixes()
     return any(line.startswith(" ") and not line.lstrip().startswith(own) for line in advice.split("\n"))

@@ -15,11 +15,10 @@ from requorum.common.wording import Detailed, lines
 from requorum.plugin.cluster import cluster_of
 from requorum.plugin.outcome import DONE, FAILED, INTERRUPTED, REFUSED
 from requorum.plugin.output.alike import merge_advice, merge_alike, merge_problems
-from requorum.plugin.output.last_block import blocking_problems
 from requorum.plugin.output.layout import flowed, grouped, unique
 from requorum.plugin.screens.choice import choose_advice
 from requorum.plugin.screens.names import HostNames
-from requorum.plugin.screens.state import describe_state
+from requorum.plugin.screens.state import blocking_problems, describe_state
 from requorum.plugin.steps.failure import Failure
 from requorum.run.advice import Tried
 from requorum.run.base_run import BaseRun
@@ -113,7 +112,7 @@ def _follow_failure(run: BaseRun, ended: Ended, stop: Stop, advice: Sequence[str
     if step := _split_off_command(text):
         return step
     # After advice with a command or an option of Requorum, repeating the same command would mislead.
-    if any(invocation.subcommand("") in part or _has_own_option(part) for part in advice or [ended.answer]):
+    if any(_has_own_command(part) or _has_own_option(part) for part in advice or [ended.answer]):
         return NextStep(text)
     if is_failed_check and run.current_diagnosis.verdict is not Verdict.HEALTHY:
         return NextStep(text, preview.command)
@@ -123,11 +122,15 @@ def _follow_failure(run: BaseRun, ended: Ended, stop: Stop, advice: Sequence[str
 def _split_off_command(advice: str) -> NextStep | None:
     """Return the text and the command of advice whose last line is a whole command of Requorum; otherwise None."""
     *before, last = advice.split("\n")
-    is_own_command = last.startswith(" ") and last.strip().startswith(invocation.subcommand(""))
+    is_own_command = last.startswith(" ") and last.strip().startswith(invocation.own_prefixes())
     is_continued = bool(before) and before[-1].endswith(("&&", "\\"))
     if is_own_command and not is_continued:
         return NextStep(lines(*before), last.strip())
     return None
+
+
+def _has_own_command(advice: str) -> bool:
+    return any(prefix in advice for prefix in invocation.own_prefixes())
 
 
 def _has_own_option(advice: str) -> bool:

@@ -8,17 +8,23 @@ from textwrap import indent
 
 from requorum.common.problems import Problem
 from requorum.common.wording import Routine
+from requorum.etcd.config.agreement import describe_differences
 from requorum.plugin.cluster import cluster_of
 from requorum.plugin.output.alike import merge_alike
 from requorum.plugin.output.layout import LABEL_WIDTH, flatten, flowed, grouped, labelled, table
-from requorum.plugin.output.survey import explain_verdict, list_evidence
 from requorum.plugin.screens.names import HostNames
 from requorum.run.base_run import BaseRun
+from requorum.run.causes import WITHOUT_CAUSE
 from requorum.run.verdict import Verdict
 
 _SMALL_CLUSTER = 3
 _WIDEST_NAMES = 40
 _MEANINGS = {
+    Verdict.HEALTHY: "The cluster has quorum.",
+    Verdict.DEGRADED: "The cluster has quorum, but a member has failed.",
+    Verdict.UNDELETE: "The cluster accepts writes, so deleted keys can be brought back.",
+    Verdict.RESTARTABLE: "The cluster can be brought back without forcing a new one.",
+    Verdict.LOST: "The cluster has no quorum, and cannot regain it by itself.",
     Verdict.UNPROVEN: "The cluster is not yet known to be safe to recover.",
     Verdict.UNFINISHED: "The cluster has recovery steps pending. No new cluster has to be forced.",
     Verdict.RESTORE: "The cluster is to start again from the snapshot.",
@@ -28,7 +34,8 @@ _MEANINGS = {
 def describe_state(run: BaseRun) -> str:
     """Return the state of the cluster in a sentence or two, which name the cluster."""
     diagnosis = run.current_diagnosis
-    meaning = explain_verdict(run, _MEANINGS.get(diagnosis.verdict, ""))
+    special = (diagnosis.meaning, *(procedure.explain_verdict() for procedure in cluster_of(run).procedures.all))
+    meaning = next(filter(None, special), _MEANINGS[diagnosis.verdict])
     if diagnosis.verdict is Verdict.HEALTHY and diagnosis.missing and not diagnosis.meaning:
         hosts = len(diagnosis.members) + len(diagnosis.missing)
         meaning = f"The cluster has quorum, but its members are only {len(diagnosis.members)} of its {hosts} hosts."
@@ -40,8 +47,13 @@ def describe_state(run: BaseRun) -> str:
     return f"{cluster}: {meaning}"
 
 
-def show_state(run: BaseRun, shown_later: Sequence[Problem] = ()) -> list[tuple[str, str]]:
-    """Return the texts with their tones. The evidence leaves out the problems in `shown_later`."""
+def blocking_problems(run: BaseRun) -> tuple[Problem, ...]:
+    refusal = cluster_of(run).procedures.leading.refusal
+    return refusal.problems if refusal else ()
+
+
+def show_state(run: BaseRun, *, is_verbose: bool = False) -> list[tuple[str, str]]:
+    """Return the texts with their tones. The evidence leaves out the blocking problems, which the screen ends with."""
     names, cluster = HostNames(run.inventory.all_names), cluster_of(run)
     texts = []
     if run.recovery != run.name and run.acts and run.mode in ("recovery", "plan"):
@@ -52,12 +64,15 @@ def show_state(run: BaseRun, shown_later: Sequence[Problem] = ()) -> list[tuple[
     texts.append((labelled("verdict", f"{verdict}. {describe_state(run)}"), "bold"))
     rows = [(names.shorten(host), *cells) for host, *cells in cluster.list_members()]
     texts.append((indent(table(_merge_rows(rows)), " " * LABEL_WIDTH), ""))
+    if is_verbose and (indexes := cluster.last_indexes()):
+        texts.append((labelled("raft log", *(f"{host}: last index {index}" for host, index in indexes.items())), ""))
     for procedure in cluster.procedures.all:
         for label, text in procedure.inputs():
-            if not isinstance(text, Routine):
+            if is_verbose or not isinstance(text, Routine):
                 texts.append((labelled(label, flowed(text)), ""))
-    if evidence := _list_notable(run, shown_later):
-        texts.append((labelled("evidence", flowed("\n".join(map(names.shorten_subject, evidence)))), ""))
+    evidence = "\n".join(_list_evidence(run)) if is_verbose else _summarize_evidence(run, names)
+    if evidence:
+        texts.append((labelled("evidence", evidence), ""))
     return texts
 
 
@@ -71,10 +86,31 @@ def _merge_rows(rows: Sequence[Sequence[str]]) -> Sequence[Sequence[str]]:
     return [heading, *merged]
 
 
-def _list_notable(run: BaseRun, causes: Sequence[Problem]) -> list[str]:
+def _list_evidence(run: BaseRun) -> list[str]:
+    """Return the evidence for the verdict, without the blocking problems."""
+    postponed = [flatten(problem.headline) for problem in blocking_problems(run)]
+    proof = [line for line in run.current_diagnosis.proof if not any(flatten(line) in text for text in postponed)]
+    return [*proof, *_compare_failed_members(run)]
+
+
+def _compare_failed_members(run: BaseRun) -> list[str]:
+    """Return how the members that are down for no known cause differ from the serving ones."""
+    explained = {problem.host for problem in run.current_diagnosis.problems if problem.code not in WITHOUT_CAUSE}
+    members = run.member_settings()
+    evidence = []
+    for member in members:
+        if member.is_serving or member.name in explained:
+            continue
+        if differences := describe_differences(member, members):
+            evidence.append(f"{member.name}: {differences} It is unknown whether that matters.")
+    return evidence
+
+
+def _summarize_evidence(run: BaseRun, names: HostNames) -> str:
     """Return the evidence that is not routine, with one line for the hosts that have the same."""
     pairs = []
-    for line in list_evidence(run, causes):
+    causes = blocking_problems(run)
+    for line in _list_evidence(run):
         if isinstance(line, Routine):
             continue
         subject, _, text = line.partition(": ")
@@ -82,7 +118,8 @@ def _list_notable(run: BaseRun, causes: Sequence[Problem]) -> list[str]:
             pairs.append((subject, _without_causes(subject, text, causes)))
         else:
             pairs.append(("", line))
-    return [f"{subject}: {text}" if subject else text for subject, text in merge_alike(pairs)]
+    merged = [f"{subject}: {text}" if subject else text for subject, text in merge_alike(pairs)]
+    return flowed("\n".join(map(names.shorten_subject, merged)))
 
 
 def _without_causes(subject: str, text: str, causes: Sequence[Problem]) -> str:

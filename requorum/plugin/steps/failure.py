@@ -2,8 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from typing import Literal
 
 from requorum.audit.journal.records import Phase
@@ -48,21 +47,10 @@ class Failure:
     def advice(self) -> str:
         return "\n".join(unique(self.next_steps))
 
-    def block(self, run_changes: str, is_shown: Callable[[str], bool] = lambda message: False) -> str:
-        """Return the failure block.
-
-        Args:
-            run_changes: a sentence on what the whole run has changed so far.
-            is_shown: whether a message is already on the terminal. The block then refers to it instead of repeating it.
-        """
-        brief = (
-            replace(problem, summary="See above.") if is_shown(problem.headline) else problem
-            for problem in self.problems
-        )
-        headlines = [f"[{problem.code}] {problem.headline}" for problem in brief]
-        advice = [message for message in unique(self.next_steps) if not is_shown(message)]
-        if len(advice) < len(unique(self.next_steps)):
-            advice.insert(0, "Follow the advice above.")
+    def block(self, run_changes: str) -> str:
+        """Return the failure block. `run_changes` is a sentence on what the whole run has changed so far."""
+        headlines = [f"[{problem.code}] {problem.headline}" for problem in self.problems]
+        advice = list(unique(self.next_steps))
         if self.codes:
             advice.append(f"For details, run `{invocation.subcommand(' '.join(['explain', *self.codes]))}`.")
         return failure_block(

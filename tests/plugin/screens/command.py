@@ -54,7 +54,7 @@ def _run(name: str, words: list[str], directory: Path) -> None:
     patches.setattr(Journal, "add", add_record)
     patches.setattr(shutil, "which", lambda name, **options: None if "etcd" in name else which(name, **options))
     patches.setattr("requorum.plugin.output.screen.MAX_WIDTH", COLUMNS)
-    patches.setattr("requorum.plugin.output.survey.BRIEF_REPORT_SECONDS", 3600)
+    patches.setattr("requorum.plugin.output.survey.REPORT_SECONDS", 3600)
     patches.setattr("requorum.plugin.output.confirm._prompt", stop_at_question)
     patches.setattr("requorum.hosts.plugin.plan_basis._final_snapshots", lambda run, host: [])
     fake.write_inventory(directory).rename("prod.yaml")

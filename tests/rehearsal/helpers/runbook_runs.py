@@ -141,8 +141,8 @@ def run(
         is_watched: the witness of a lab with a past writes during the run. Turn that off to compare checksums.
     """
     words = command(lab, *arguments, inventory=inventory, reports=reports)
-    # `-v` shows each host's own text of a finding that hosts share. In a plan, it would add the files' contents too.
-    verbose = {} if {"--plan", "-q"} & set(arguments) else {"PYTEST_ADDOPTS": "-v"}
+    # `-v` adds each host's own text of a finding, the whole confirmation, and every step with its planned changes.
+    verbose = {} if "-q" in arguments else {"PYTEST_ADDOPTS": "-v"}
     variables = environment() | verbose | dict(beside or {})
     return finish(lab, words, checkout, variables, reports, is_watched=is_watched)
 

@@ -26,7 +26,7 @@ from requorum.hosts.facts.machine.nearby_data import ExtraWrites, NearbyData
 from requorum.hosts.facts.marker import Marker
 from requorum.hosts.facts.without_member import EmptiedHost, HostWithoutMember
 from requorum.hosts.plugin.outcome import describe_awaited
-from requorum.hosts.plugin.survey import members_table
+from requorum.hosts.plugin.survey import list_members
 from requorum.hosts.procedures import inspection
 from requorum.hosts.procedures.outlook import look_ahead
 from requorum.hosts.procedures.registry import Procedures
@@ -271,7 +271,7 @@ def test_a_lost_host_that_responds_is_stopped_and_never_called_unreachable(clust
     assert ending.count("NOT FENCED") == 2
     inspection.record_survey(run)
     confirmation = [list(procedure.consequences()) for procedure in Procedures(run).active]
-    said = [ending, members_table(run), confirmation, [entry.record for entry in run.journal.entries()]]
+    said = [ending, list_members(run), confirmation, [entry.record for entry in run.journal.entries()]]
     assert "Unfenced" in str(confirmation)
     assert "unreachable" not in str(said).lower()
 

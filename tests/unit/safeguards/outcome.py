@@ -231,7 +231,7 @@ class FakeCluster(ABC):
             run.request = request
             cluster = kind(run)
             try:
-                cluster.examine(Console(None, lambda *words: None), may_change=False)
+                cluster.examine(Console(None, lambda *words: None, lambda text: None), may_change=False)
             except RemoteError as error:
                 result.errors.append(f"{error.found}\n{error.advice}")
                 cluster = None

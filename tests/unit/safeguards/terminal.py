@@ -28,8 +28,7 @@ from requorum.inventory import Inventory
 from requorum.inventory.decisions import DecisionError
 from requorum.plugin import options
 from requorum.plugin.outcome import DONE, REFUSED, UNCHANGED, Tally
-from requorum.plugin.output.confirm import plan_summary
-from requorum.plugin.output.last_block import blocking_problems
+from requorum.plugin.output.confirm import describe_plan
 from requorum.plugin.output.layout import LABEL_WIDTH, flatten
 from requorum.plugin.screens.ending import Ending, show_ending
 from requorum.plugin.screens.next_step import Stop, with_next_step
@@ -156,11 +155,11 @@ def _configure(words: list[str]) -> SimpleNamespace:
 
 def show(run: BaseRun, result: Result) -> Iterator[str]:
     """Yield the texts that the controller prints for a refusal, for a plan, or for a recovery up to its question."""
-    for text, _ in show_state(run, blocking_problems(run)):
+    for text, _ in show_state(run):
         yield text
     is_refused = bool(result.errors or run.current_diagnosis.problems)
     if run.acts and not is_refused:
-        yield plan_summary(run, is_brief=True)
+        yield describe_plan(run)
     if run.acts and not is_refused and run.mode == "recovery":
         return
     stop = Stop(result.failures)

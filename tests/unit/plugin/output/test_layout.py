@@ -5,7 +5,6 @@ from __future__ import annotations
 import pytest
 
 from requorum.plugin.output.layout import flatten, labelled, sentence, status_and_number, wrap
-from requorum.plugin.output.terminal import without_file_contents
 
 PATH = "/var/lib/" + "a-long-directory/" * 6 + "member"
 
@@ -44,12 +43,6 @@ def test_paths_and_inline_commands_are_not_broken() -> None:
 def test_no_full_stop_is_added_to_a_command() -> None:
     assert sentence("It failed") == sentence("It failed.") == "It failed."
     assert sentence("Run this:\nsystemctl stop etcd").endswith("etcd")
-
-
-def test_diffs_are_reduced_to_their_file_names_and_commands_stay() -> None:
-    shown = "--- /dev/null\n+++ /a\n@@ -0,0 +1 @@\n+x\n--- /b\n+++ /b\n@@ -1 +1 @@\n y\n\n-z\nsystemctl daemon-reload"
-    assert without_file_contents(shown) == ["create /a", "edit /b", "systemctl daemon-reload"]
-    assert without_file_contents("--- /c\n+++ /dev/null\n-x") == ["remove /c"]
 
 
 def test_step_numbers_end_in_one_column() -> None:

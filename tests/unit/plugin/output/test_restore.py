@@ -24,9 +24,9 @@ from requorum.plugin.outcome import outcome
 from requorum.plugin.output import confirm, terminal
 from requorum.plugin.output.confirm import NotConfirmedError, confirmation_text, resurvey_if_stale
 from requorum.plugin.output.layout import flatten
-from requorum.plugin.output.survey import describe_survey
 from requorum.plugin.plans.approval import placeholders_of
 from requorum.plugin.plans.differences import at_start, on_resume
+from requorum.plugin.screens.state import show_state
 from requorum.run.loss import Loss
 from tests.unit.builders import emptied, inventory, name, unreachable
 from tests.unit.plugin.output.restoring_run import HEALTHY, SNAPSHOT, restoring, with_snapshot
@@ -92,8 +92,8 @@ def test_only_another_snapshot_voids_the_confirmation(
 
 def test_the_survey_shows_the_snapshot_and_its_notes(tmp_path: Path) -> None:
     run = restoring(tmp_path, has_checksum=False, notes=("It has no checksum.",))
-    text = flatten("\n".join(text for text, _ in describe_survey(run)))
-    assert "prod: restore" in text
+    text = flatten("\n".join(text for text, _ in show_state(run, is_verbose=True)))
+    assert "verdict restore. Cluster prod " in text
     assert "Revision 7, 1,200 keys. Taken at an unknown time. It has no checksum. file 2.5 MB." in text
 
 

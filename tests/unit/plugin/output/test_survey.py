@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 from dataclasses import replace
 from pathlib import Path
 
@@ -11,7 +10,7 @@ import pytest
 from requorum.hosts.diagnosis.verdict.diagnose import diagnose
 from requorum.hosts.diagnosis.verdict.result import HostDiagnosis
 from requorum.hosts.facts.host import HostFacts
-from requorum.hosts.plugin.survey import describe_wait, list_members, members_table
+from requorum.hosts.plugin.survey import describe_wait, last_indexes, list_members
 from requorum.hosts.recovery.run import Run
 from requorum.hosts.survey.surveyor import PendingRead
 from requorum.remote.lock import HostLock
@@ -37,28 +36,27 @@ def surveyed(directory: Path, *hosts: HostFacts | UnreachableHost) -> Run:
     return run
 
 
-def rows(run: Run) -> list[list[str]]:
-    lines = members_table(run).splitlines()
-    assert max(map(len, lines)) <= 80
-    return [re.split(r"  +", line) for line in lines]
-
-
 def test_the_table_of_a_cluster_that_lost_quorum(tmp_path: Path) -> None:
-    assert rows(surveyed(tmp_path, leaderless(0, data(0, last=(2, 345))), emptied(1), unreachable(2))) == [
-        ["host", "reachable", "etcd state", "data", "last index"],
-        [name(0), "yes", "unhealthy", "present", "345"],
-        [name(1), "yes", "failed", "none", "-"],
-        [name(2), "no", "-", "-", "-"],
+    run = surveyed(tmp_path, leaderless(0, data(0, last=(2, 345))), emptied(1), unreachable(2))
+    assert [(host, state, kept.partition(",")[0]) for host, state, kept in list_members(run)] == [
+        ("host", "etcd", "data"),
+        (name(0), "does not serve", "present"),
+        (name(1), "has failed", "gone"),
+        (name(2), "unreachable", "-"),
     ]
+    assert last_indexes(run) == {name(0): 345}
 
 
 def test_the_table_after_a_forced_start(tmp_path: Path) -> None:
     survivor = healthy(0, members(0))
     assert survivor.api.status is not None
-    _, *found = rows(surveyed(tmp_path, survivor, stopped(1, fenced=True), replace(unreachable(2), alive=True)))
-    assert found[0][1:] == ["yes", "healthy", "present", str(survivor.api.status.raft_index)]
-    assert found[1][1:4] == ["yes", "fenced", "stale"]
-    assert found[2][1] == "SSH error"
+    run = surveyed(tmp_path, survivor, stopped(1, fenced=True), replace(unreachable(2), alive=True))
+    assert [(state, kept.partition(",")[0]) for _, state, kept in list_members(run)[1:]] == [
+        ("healthy", "present"),
+        ("fenced", "stale"),
+        ("SSH error", "-"),
+    ]
+    assert last_indexes(run)[name(0)] == survivor.api.status.raft_index
 
 
 @pytest.mark.parametrize("kind", ["NOSPACE", "CORRUPT"])
