@@ -40,6 +40,7 @@ class Decisions:
     fence: bool = False
     accept_no_auth: bool = False
     accept_pause: bool = False
+    skip_step: tuple[str, ...] = ()
 
     @classmethod
     def parse(cls, flags: Iterable[str]) -> Decisions:

@@ -164,6 +164,7 @@ _TABLE = (
     _decision("fence", "", "if refused, still fence emptied and removed members", listed="plan recover abort"),
     _decision("replace", "HOST", "replace this host's member; may be repeated"),
     _decision("quota", "SIZE", "raise etcd's quota to this size, such as 8GiB"),
+    _decision("skip-step", "NAME", "skip this site step, or this file of them", listed="plan recover abort"),
     Option(
         "confirm",
         "CLUSTER",
@@ -194,7 +195,7 @@ EXCLUDED = {
         *_RESTORES,
         "renew-certificates",
         *UNDELETE_OPTIONS,
-        *(option.name for option in DECISIONS if option.name != "accept-pause"),
+        *(option.name for option in DECISIONS if option.name not in ("accept-pause", "skip-step")),
     ),
 }
 """The options that cannot be combined with each of these."""

@@ -28,6 +28,7 @@ from requorum.plugin.scheduling.runner import StepRunner
 from requorum.plugin.scheduling.scheduler import Gate
 from requorum.plugin.site.allure import AllureRecorder
 from requorum.plugin.site.collection import SiteCollection
+from requorum.plugin.site.skipping import check_skipped
 from requorum.plugin.state import RUN
 from requorum.run.lock import share_lock
 
@@ -45,6 +46,8 @@ def start_controller(config: pytest.Config, mode: Mode, request: Request, invent
     # In a plan, each step sees the simulated effects of the earlier ones, so they must share one process.
     options.bound_workers(config, 1 if mode == "plan" else len(inventory.all_names) or _USUAL_MEMBERS)
     sites = _load_sites(config, mode, inventory)
+    if mode != "checks":
+        check_skipped(request.decisions.skip_step, sites)
     passwords.prepare(config, request, [inventory])
     # In the default location, pytest first deletes what earlier sessions left. That can delay the verdict by minutes.
     config.option.basetemp = config.option.basetemp or str(options.private_directory(config) / "workers")

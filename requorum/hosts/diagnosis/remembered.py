@@ -96,8 +96,9 @@ def recall_decisions(
 
     record = _read_record(inventory, survey, markers)
     remembered = _recall_lost_hosts(record) | _recall_lost_members(record, inventory, survey)
+    remembered |= Decisions(skip_step=record.flags.skip_step)
     notes: list[str] = []
-    # A restore does not resume an ordinary recovery, or the reverse. Only `--lost` carries over between them.
+    # A restore does not resume an ordinary recovery, or the reverse. The other flags do not carry over between them.
     if aborts or restores == bool(record.marker.restore):
         acceptance = _recall_accepted_loss(record, inventory, survey, aborts=aborts)
         remembered |= _recall_choices(record, accept_loss=acceptance.decisions.accept_loss)

@@ -19,8 +19,10 @@ from requorum.plugin.cluster import cluster_of
 from requorum.plugin.site.directories import Site, load_sites, unusable
 from requorum.plugin.site.errors import SITE_ERRORS, describe_error, locate_error
 from requorum.plugin.site.fixtures import HOST_PARAMETER
+from requorum.plugin.site.names import StepName
 from requorum.plugin.site.nodes import is_plain_test, key_of, site_node, site_of, site_step_of, without_separators
 from requorum.plugin.site.placement import BY_FIXTURES, Shipped
+from requorum.plugin.state import current_run
 from requorum.plugin.steps.definition import ATTRIBUTE, SiteRoles
 from requorum.run.base_run import BaseRun
 
@@ -52,6 +54,10 @@ class SiteCollection:
             raise unusable(f"{directory.parent} contains Requorum's own steps. Use a directory of your own.")
         if is_whole:
             self.sites = load_sites(config, roots, Shipped.read(directory, roles.by_name, are_checks=mode == "checks"))
+
+    @property
+    def step_names(self) -> list[StepName]:
+        return [name for site in self.sites for name in site.step_names]
 
     def register_hooks(self, config: pytest.Config) -> None:
         """Register the hooks of each conftest.py. As in pytest, those about one test apply only below its directory."""
@@ -140,6 +146,18 @@ class SiteCollection:
         site = site_of(item)
         with site.importer.activated() if site else nullcontext():
             return (yield)
+
+    @pytest.hookimpl(tryfirst=True)
+    def pytest_runtest_setup(self, item: pytest.Item) -> None:
+        """Skip a step that `--skip-step` names, before any of its fixtures runs."""
+        run = current_run(item.config)
+        if site_of(item) is None or run.mode == "checks":
+            return
+        name = StepName.parse(item.nodeid)
+        if given := name.find_skip(run.request.decisions.skip_step):
+            pytest.skip(f"{run.operator} gave `--skip-step {given}`.")
+        if given := name.find_skip(run.inventory.decisions.skip_step):
+            pytest.skip(f"An earlier run of this recovery was given `--skip-step {given}`.")
 
     @pytest.hookimpl(tryfirst=True)
     def pytest_pyfunc_call(self, pyfuncitem: pytest.Function) -> bool | None:

@@ -20,10 +20,10 @@ import pytest
 from requorum.plugin.options import usage_error
 from requorum.plugin.outcome import UNCHANGED
 from requorum.plugin.site.errors import SITE_ERRORS, SiteError, describe_error, is_site_file, locate_error
+from requorum.plugin.site.names import CONFTEST, StepName
+from requorum.plugin.site.nodes import without_separators
 from requorum.plugin.site.placement import Shipped, is_plain
 from requorum.plugin.steps.definition import Step
-
-CONFTEST = "conftest.py"
 
 
 class Importer:
@@ -99,6 +99,14 @@ class Site:
     """The test modules, by file."""
     steps: dict[tuple[Path, str], Step] = field(default_factory=dict)
     """By file and name. The name of a method starts with its class, as in ``TestTime::test_synced``."""
+
+    def name_of(self, file: Path) -> str:
+        """Return what step ids and `--skip-step` call a file."""
+        return without_separators(str(self.label / file.relative_to(self.root)))
+
+    @property
+    def step_names(self) -> list[StepName]:
+        return [StepName(self.name_of(file), test) for file, test in self.steps]
 
 
 def unusable(*messages: str) -> pytest.UsageError:

@@ -63,7 +63,7 @@ class SiteDirectory(pytest.Collector):
 
 
 def site_node(parent: pytest.Collector, site: Site, path: Path) -> pytest.Collector:
-    nodeid = SITE_PREFIX + without_separators(str(site.label / path.relative_to(site.root)))
+    nodeid = SITE_PREFIX + site.name_of(path)
     kind = SiteModule if path in site.modules else SiteDirectory
     node: SiteModule | SiteDirectory = kind.from_parent(parent, name=path.name, path=path, nodeid=nodeid)
     node.site = site

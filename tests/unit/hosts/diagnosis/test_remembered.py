@@ -82,3 +82,12 @@ def test_the_data_of_a_member_that_has_joined_since_is_no_new_loss():
     listed = (member(0), replace(member(2), id=node(18)))
     joined = stopped(2, data(18, listed))
     assert recall(healthy(0, listed), stopped(1), joined).decisions.accept_loss
+
+
+@pytest.mark.parametrize("work", [{}, {"restores": True}, {"aborts": True}], ids=str)
+def test_a_skipped_site_step_stays_skipped(work):
+    skipping = Decisions(skip_step=("page",))
+    decided = record_decisions(with_decisions(inventory(), skipping), survey(*BEFORE), name(0), [])
+    marker = replace(recovery_marker(), decided=decided)
+    hosts = survey(replace(BEFORE[0], marker=marker), *BEFORE[1:])
+    assert recall_decisions(inventory(), hosts, [marker], **work).decisions == skipping

@@ -1,0 +1,56 @@
+"""The names by which an operator refers to site steps and their files."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Collection
+from dataclasses import dataclass
+
+from requorum.audit.journal.file import SITE_PREFIX
+
+CONFTEST = "conftest.py"
+
+
+@dataclass(frozen=True)
+class StepName:
+    """A site step, on all its hosts and with all its parameters."""
+
+    file: str
+    """The file as step ids have it, such as ``site/runbook/test_pager.py``."""
+    test: str
+    """The function. The name of a method starts with its class, as in ``TestPager::test_page``."""
+
+    @classmethod
+    def parse(cls, step_id: str) -> StepName:
+        """Return the name in the step id or the node id of a site step."""
+        file, _, test = step_id.removeprefix(SITE_PREFIX).partition("::")
+        return cls(file, re.split(r"[(\[]", test)[0])
+
+    @property
+    def full(self) -> str:
+        """``FILE::NAME``, which no other step has."""
+        return f"{self.file}::{self.test.removeprefix('test_')}".replace("::test_", "::")
+
+    def is_called(self, given: str) -> bool:
+        """Return whether this is the step's NAME or FILE::NAME. The file's directories and `test_` are optional."""
+        spellings = (f"/{self.full}", f"/{self.file}::{self.test}")
+        return any(spelling.endswith((f"::{given}", f"/{given}")) for spelling in spellings)
+
+    def shorten(self, known: Collection[StepName]) -> str:
+        """Return NAME, or FILE::NAME if another of the known steps has that name too."""
+        name = self.full.rpartition("::")[2]
+        is_shared = any(other != self and other.is_called(name) for other in known)
+        return self.full if is_shared else name
+
+    def find_skip(self, skipped: Collection[str]) -> str:
+        """Return the value of `--skip-step` that names this step or its file; empty if there is none."""
+        return next((given for given in skipped if self.is_called(given) or is_file_named(self.file, [given])), "")
+
+
+def is_file_named(file: str, names: Collection[str]) -> bool:
+    """Return whether a file is among these. A directory ends with a slash, and a conftest.py stands for its directory."""
+    for name in names:
+        directory = name.removesuffix(CONFTEST)
+        if file == name or (directory.endswith("/") and file.startswith(directory)):
+            return True
+    return False
