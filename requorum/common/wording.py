@@ -27,7 +27,7 @@ class WorkLeft(str):
 class Routine(str):
     """Evidence, or an item of the confirmation, that only supports what the members table, the plan or the cause shows.
 
-    The brief output leaves it out. Any other line is shown, so a warning needs no mark.
+    Only -v shows it. Any other line is shown, so a warning needs no mark.
     """
 
 

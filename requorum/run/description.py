@@ -74,7 +74,7 @@ class Description(ABC, Generic[SomeRun_co]):
         return {}
 
     def results(self) -> Iterable[Item]:
-        """Return what the last block shows once the procedure has succeeded."""
+        """Return what the end of the screen shows once the procedure has succeeded."""
         return ()
 
     # Asked of the procedure after which the run is named

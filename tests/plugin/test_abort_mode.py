@@ -71,7 +71,7 @@ def test_nothing_to_roll_back(project: Project) -> None:
 
 def test_abort_is_refused_after_the_point_of_no_return(project: Project) -> None:
     result = project.run("--abort", at_undo="problem")
-    result.assert_output(6, "[abort-too-late]", "next: Finish the recovery instead.", "REFUSED", "Nothing was changed")
+    result.assert_output(6, "[abort-too-late]", "next Finish the recovery instead.", "REFUSED", "Nothing was changed")
     assert result.flat.count("The point of no return has passed.") == result.flat.count("Finish the recovery") == 1
     assert project.applied == []
 
@@ -92,7 +92,7 @@ def test_a_failure_says_how_to_continue(project: Project) -> None:
 
 
 def test_an_interruption_says_how_to_continue(project: Project) -> None:
-    assert "Run the same command again" in project.run("--abort", at_91_a="interrupt").output
+    assert "The same command inspects the hosts and resumes." in project.run("--abort", at_91_a="interrupt").flat
     assert project.run("--abort").exit == 0
     assert project.applied == ["91 a", "92 b"]
 

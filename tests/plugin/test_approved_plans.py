@@ -50,7 +50,7 @@ def assert_nothing_began(project: Project) -> None:
 
 @both
 def test_plan_writes_its_file_and_prints_the_command(project: Project, args: tuple[str, ...]) -> None:
-    result = project.run("--plan", *args)
+    result = project.run("--plan", "-v", *args)
     [file] = project.reports.glob("small/*/plan.json")
     digest = hashlib.sha256(file.read_bytes()).hexdigest()
     result.assert_output(
@@ -74,7 +74,7 @@ def test_plan_writes_its_file_and_prints_the_command(project: Project, args: tup
 def test_plan_that_cannot_be_approved(
     project: Project, args: tuple[str, ...], faults: dict[str, str], code: int, why: str
 ) -> None:
-    project.run("--plan", *args, **faults).assert_output(code, why)
+    project.run("--plan", "-v", *args, **faults).assert_output(code, why)
     assert list(project.reports.rglob("plan.json")) == []
 
 
@@ -166,7 +166,7 @@ def test_resuming(project: Project) -> None:
     fake_marker(project, plan)
     project.run(f"--plan-file={other}").assert_output(REFUSED, "began under another plan", "omit --plan-file")
     assert_nothing_began(project)
-    project.run("--plan").assert_output(0, "No plan.json was written", "Resume it with that file")
+    project.run("--plan", "-v").assert_output(0, "No plan.json was written", "Resume it with that file")
     edit(project.folder / "conftest.py", 'survivor="a"', 'survivor="b"')
     project.run(f"--plan-file={plan}").assert_output(REFUSED, "The survivor: planned: a now: b")
     edit(project.folder / "conftest.py", 'survivor="b"', 'survivor="a"')
@@ -218,7 +218,7 @@ def test_a_site_step_may_have_the_number_of_a_shipped_one(
     assert planned == [*shipped, *twins]
 
     (tmp_path / "broken").touch()
-    project.run("--plan-file", str(plan), *args).assert_output(1, "failed Step 20 (Touch the others (site)) on")
+    project.run("--plan-file", str(plan), *args).assert_output(1, "failed Step 20: Touch the others (site), on")
     outcomes = {end.step: end.outcome for end in project.records(StepEnded)}
     assert [outcomes[step] for step in (*shipped, twins[0])] == ["passed", "passed", "failed"]
     assert project.applied == ["20 b", "20 c"]
@@ -228,7 +228,7 @@ def test_a_site_step_may_have_the_number_of_a_shipped_one(
     (tmp_path / "broken").unlink()
     fake_marker(project, plan)
     result = project.run("--plan-file", str(plan), *args)
-    result.assert_output(0, "resumes under it", "20 b: Touch the others (site)", "7 done as planned")
+    result.assert_output(0, "resumes under it", "20 Touch the others (site), on b, c", "7 done as planned")
     began = [record.step for record in project.records(StepBegan) if "test_others" in record.step]
     assert [sorted(began[:2]), sorted(began[2:])] == [shipped, twins]
     assert sorted(path.name for path in tmp_path.glob("told *")) == ["told b", "told c"]

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import os
+import re
 import signal
 
 import pytest
@@ -24,7 +25,7 @@ from tests.plugin.small_project import ORDER, Project
     ids=["right", "spaces", "wrong", "yes", "end-of-file"],
 )
 def test_the_operator_must_type_the_cluster_name(project: Project, typed: str, exit: int, expected: str) -> None:
-    with project.at_prompt() as (started, types):
+    with project.at_prompt("-v") as (started, types):
         for line in (
             "Survivor:  a. A new cluster will be forced from its data.",
             "Data loss: None.",
@@ -48,7 +49,7 @@ def test_output_after_the_prompt_is_in_order(project: Project, args: tuple[str, 
     with project.at_prompt(*args) as (started, types):
         types(b"small\n")
         result = started.finish()
-    parts = ("Type the", "test session starts", "ok       10", "RECOVERED 3 of 3 members", "report    ", "6 passed")
+    parts = ("Type the", "ok        10", "RECOVERED 3 of 3 members", "report    ", "6 passed")
     result.assert_output(0, *parts)
     places = [result.output.index(part) for part in parts]
     assert places == sorted(places), result.output
@@ -64,7 +65,7 @@ def test_a_signal_at_the_prompt_stops_the_run_before_any_step(project: Project, 
     )
     assert "You typed" not in result.output
     assert "!!!" not in result.output
-    assert result.output.splitlines()[-1].startswith("report    ")
+    assert result.output.splitlines()[-1].split(maxsplit=1)[-1].startswith("pytest runbook/ ")
     assert project.applied == []
     assert [(record.result, record.exit) for record in project.records(Ended)] == [("interrupted", 2)]
     assert [(record.how, record.given) for record in project.records(Confirmed)] == [
@@ -74,10 +75,10 @@ def test_a_signal_at_the_prompt_stops_the_run_before_any_step(project: Project, 
 
 def test_without_a_terminal_no_step_starts(project: Project) -> None:
     result = project.start().finish()
-    result.assert_output(6, "there is no terminal to ask on", "the same command with `--confirm small`")
+    result.assert_output(6, "there is no terminal to ask on")
     assert result.output.count("Nothing was changed") == 1
     assert "Exit" not in result.output
-    assert result.output.splitlines()[-1].startswith("report    ")
+    assert re.fullmatch(r" +pytest runbook/ .* --confirm small", result.output.splitlines()[-1])
     assert project.applied == []
     assert [(record.result, record.exit) for record in project.records(Ended)] == [("refused", 6)]
     summary = next(project.reports.glob("small/*/summary.json"))
@@ -104,7 +105,7 @@ def test_the_folder_keeps_the_inventory_the_reason_and_the_confirmed_text(
 ) -> None:
     inventory = project.folder / "inventory.yaml"
     inventory.write_bytes(inventory.read_bytes() + b"# as loaded\r\n" + (b"" if args else b"confirm: false\n"))
-    result = project.start(*args, "--reason", "INC-7 <disks>").finish()
+    result = project.start(*args, "-v", "--reason", "INC-7 <disks>").finish()
     assert result.exit == 0, result.output
     (page,) = project.reports.glob("*/*/report.html")
     (confirmed,) = project.records(Confirmed)

@@ -133,7 +133,7 @@ def test_verbose_has_each_host_s_own_text(outage: Project) -> None:
     result.assert_output(6, *(f"{name(n)}: It is unreachable" for n in (1, 2)), f"rerun with `--lost {name(2)}`")
 
 
-def test_pytest_s_form_has_a_shared_finding_once(outage: Project) -> None:
+def test_pytest_has_a_shared_finding_once(outage: Project) -> None:
     conftest = outage.folder / "conftest.py"
     conftest.write_text(re.sub(r"invocation.remember.*", "", conftest.read_text()))
     result = outage.run(verdict="two hosts unreachable")

@@ -15,11 +15,13 @@ import pytest
 
 from lab import wait
 from requorum.audit.journal.file import Journal
-from requorum.audit.journal.records import Ended, PhaseEnded, Planned, StepBegan, StepEnded
+from requorum.audit.journal.records import ChangeEnded, Ended, PhaseEnded, Planned, StepBegan, StepEnded
 from tests.plugin.command_line import Result
 from tests.plugin.small_project import STEPS, Project
+from tests.plugin.test_brief import steps_in
 
 both = pytest.mark.parametrize("args", [(), ("-n2",)], ids=["plain", "n2"])
+RESUMES = "The same command inspects the hosts and resumes."
 
 SLOW = """
 import json
@@ -50,11 +52,9 @@ def test_a_log_is_in_order(project: Project, tmp_path: Path, args: tuple[str, ..
     """pytest's lines and ours go through different streams."""
     result = project.real(*args, log=tmp_path / "log" if to_file else None, at_30_a="postcondition")
     assert result.exit == 1, result.output
-    parts = ["cluster   small: lost", "= test session starts =", "3 workers [" if args == ("-n3",) else "collected 9",
-             " 10  control node: Look", " 20  b: Touch", " 30  a: Touch", "blocked   2 later",
-             "= FAILURES =",
-             "expected: it is touched", "FAILED    A step failed", "verdict   lost", "report    ",
-             " 1 failed, 3 passed"]  # fmt: skip
+    parts = ["verdict   lost", " 10  Look", " 20  Touch the others, on b, c", " 30  Touch the survivor, on a",
+             "blocked   2 later", "report    ", "FAILED    A step failed", "Expected: it is touched", "rerun     pytest",
+             "\n1 failed, 3 passed"]  # fmt: skip
     places = [result.output.find(part) for part in parts]
     assert -1 not in places, result.output
     assert places == sorted(places), result.output
@@ -62,6 +62,8 @@ def test_a_log_is_in_order(project: Project, tmp_path: Path, args: tuple[str, ..
 
 def test_a_slow_survey_says_which_host_it_is_waiting_for_and_for_how_long(project: Project) -> None:
     """A blank screen would look like a hang."""
+    with (project.folder / "conftest.py").open("a") as conftest:
+        conftest.write("from requorum.plugin.output import survey\nsurvey.REPORT_SECONDS = 2\n")
     started = project.start("--confirm=small", survey="wait")
     line = re.compile(r"^waiting   for b to respond \(\d+ s so far\)$", re.MULTILINE)
     started.until(lambda: bool(line.search(started.output)), "the progress line")
@@ -78,27 +80,48 @@ def test_with_v_each_step_has_one_line(project: Project, args: tuple[str, ...]) 
     assert result.output.count(": Touch the survivor (") == 1
 
 
-@pytest.mark.parametrize(
-    ("args", "expected"), [((), "lost (at the start)"), (("--plan",), "lost")], ids=["run", "plan"]
-)
-def test_the_last_block_says_that_the_verdict_is_from_the_start(
-    project: Project, args: tuple[str, ...], expected: str
-) -> None:
-    assert f"\nverdict   {expected}\n" in project.run(*args).output
+@both
+def test_every_step_has_one_line_for_the_hosts_on_which_it_ended_alike(project: Project, args: tuple[str, ...]) -> None:
+    steps = project.folder / "runbook" / "test_1_all.py"
+    skip = '    if host.name == "c":\n        skip("It is not needed.")\n    run_phases(40, host.name)'
+    steps.write_text(
+        STEPS.replace("    run_phases(40, host.name)", skip).replace("require, step", "require, skip, step")
+    )
+    result = project.run(*args)
+    assert steps_in(result.output) == [
+        "ok 10 Look",
+        "ok 20 Touch the others, on b, c",
+        "note 30 a: Point of no return: the old cluster ends here.",
+        "ok 30 Touch the survivor, on a",
+        "ok 40 Touch one by one, on b",
+        "skipped 40 Touch one by one, on c (It is not needed)",
+    ]
+    assert result.output.index("Confirmed by") < result.output.index("  Look")
+
+
+@pytest.mark.parametrize("args", [(), ("--plan",), ("-v",)], ids=["run", "plan", "verbose"])
+def test_the_verdict_is_shown_once_and_first(project: Project, args: tuple[str, ...]) -> None:
+    output = project.run(*args).output
+    assert output.startswith("verdict   lost. Cluster small ")
+    assert "\nverdict " not in output
+
+
+def count_workers(project: Project, *args: str) -> int:
+    """Run, and return how many workers xdist has started."""
+    hook = 'def pytest_testnodeready(node):\n    open(f"worker-{node.gateway.id}", "w").close()\n'
+    (project.folder / "runbook" / "conftest.py").write_text(hook)
+    project.run(*args).assert_output(0)
+    return len(list(project.folder.glob("worker-*")))
 
 
 def test_no_more_workers_than_hosts(project: Project) -> None:
-    result = project.run("-n99")
-    assert result.exit == 0, result.output
-    assert "3 workers [" in result.output
+    assert count_workers(project, "-n99") == 3
 
 
 def test_a_plan_is_simulated_in_one_process(project: Project) -> None:
     """Each step sees the simulated effects of the earlier steps."""
-    result = project.run("--plan", "-n3")
-    assert result.exit == 0, result.output
-    assert "1 worker [" in result.output
-    assert result.output.count(" plan    ") == 5
+    assert count_workers(project, "--plan", "-n3") == 1
+    assert [change.result for change in project.records(ChangeEnded)] == ["planned"] * 5
 
 
 @both
@@ -109,7 +132,7 @@ def test_a_failure_shows_everything_that_was_found(project: Project, args: tuple
     expected = f'    with precondition("all the same"):\n        assert {found!r} == []\n    run_phases(20, host.name)'
     steps.write_text(STEPS.replace("    run_phases(20, host.name)", expected))
     result = project.run(*args)
-    result.assert_output(6, "found:    the following:", *found)
+    result.assert_output(6, "Found: the following:", *found)
     assert "..." not in result.output
 
 
@@ -124,7 +147,7 @@ def test_control_characters_from_a_host_are_made_visible(project: Project, args:
     text = STEPS.replace("    run_phases(20, host.name)", expected).replace("LOST, action,", "LOST, action, note,")
     steps.write_text(text)
     result = project.run(*args)
-    result.assert_output(6, "bucket ⟨U+0000⟩⟨U+001B⟩[2J⟨U+0007⟩", "found:    found ⟨U+0000⟩⟨U+001B⟩[2J")
+    result.assert_output(6, "bucket ⟨U+0000⟩⟨U+001B⟩[2J⟨U+0007⟩", "Found: found ⟨U+0000⟩⟨U+001B⟩[2J")
     (journal,) = project.reports.glob("small/*/journal.jsonl")
     for written in (result.output.encode(), journal.read_bytes()):
         assert set(written) & (set(range(32)) - set(b"\n\r\t")) <= set(), written
@@ -140,16 +163,15 @@ def test_the_plan_is_journaled_before_any_worker_starts(project: Project) -> Non
     (journal,) = project.reports.glob("small/*/journal.jsonl")
     kinds = [type(entry.record) for entry in Journal(journal).entries()]
     assert kinds.index(Planned) < kinds.index(StepBegan)
-    assert " 20  b: Touch the others" in result.output
+    assert " 20  Touch the others, on b, c" in result.output
 
 
-# The last block, the plan's summary, and layout
+# The result, the plan's summary, and layout
 
 
 def last_block(result: Result) -> list[str]:
-    """Return the lines from the last blank line to the report's path."""
-    before, _, _ = result.output.rpartition("\nreport    ")
-    return before.rpartition("\n\n")[2].splitlines()
+    """Return the lines after the last blank line."""
+    return result.output.rpartition("\n\n")[2].splitlines()
 
 
 @pytest.mark.parametrize(
@@ -159,21 +181,21 @@ def last_block(result: Result) -> list[str]:
         ((), {"verdict": "healthy"}, "HEALTHY   1 of 3 members are healthy."),
         ((), {"survey": "problem"}, "REFUSED   It is not safe to continue."),
         ((), {"at_30_a": "failed"}, "FAILED    A step failed"),
-        ((), {"at_30_a": "interrupt"}, "INTERRUPTED Run the same command again."),
+        ((), {"at_30_a": "interrupt"}, "INTERRUPTED The run is unfinished"),
         (("--abort",), {}, "ABORTED   Every host is back in its original state."),
-        (("--plan",), {}, "PLANNED   A recovery would apply 5 changes on 3 hosts."),
+        (("--plan",), {}, "PLANNED   Nothing was changed."),
         (("--preconditions",), {}, "READY     Every precondition is met"),
     ],
     ids=lambda value: value.split()[0] if isinstance(value, str) else "",
 )
-def test_the_last_block_starts_with_the_outcome_and_prose_fits_80_columns(
+def test_the_last_block_starts_with_the_outcome_and_prose_fits_120_columns(
     project: Project, args: tuple[str, ...], faults: dict[str, str], start: str
 ) -> None:
     result = project.run(*args, **faults)
     assert last_block(result)[0].startswith(start), result.output
-    unbreakable = ("report    ", "mount -o", "plan      /", "pytest runbook/ --inventory")
+    unbreakable = ("report    ", "mount -o", "pytest runbook/ ", "rerun     pytest runbook/ ")
     assert [
-        line for line in result.output.splitlines() if len(line) > 80 and not line.strip().startswith(unbreakable)
+        line for line in result.output.splitlines() if len(line) > 120 and not line.strip().startswith(unbreakable)
     ] == []
 
 
@@ -195,12 +217,12 @@ def test_a_remedy_for_several_hosts_is_printed_once(project: Project) -> None:
 
 @both
 def test_require_shows_code_summary_and_remedy_and_journals_the_code(project: Project, args: tuple[str, ...]) -> None:
-    project.run(*args, survey="problem").assert_output(
+    project.run("-v", *args, survey="problem").assert_output(
         6,
         "found: [too-few-hosts] b: Its data directory could not be read.",
         "next: Mount the data volume on b:",
         "For details, run `requorum explain too-few-hosts`.",
-        "failed Step 10 on control node.",
+        "FAILED 10 control node: Look",
     )
     assert [record.codes for record in project.records(PhaseEnded)] == [("too-few-hosts",)]
 
@@ -208,25 +230,25 @@ def test_require_shows_code_summary_and_remedy_and_journals_the_code(project: Pr
 @both
 def test_advice_for_several_hosts_is_printed_once(project: Project, args: tuple[str, ...]) -> None:
     result = project.run(*args, at_20_b="precondition", at_20_c="precondition")
-    result.assert_output(6, "b is not ready", "c is not ready", "Follow the advice above.")
+    result.assert_output(6, "b is not ready", "c is not ready")
     assert result.flat.count("make it ready, and run again") == 1
 
 
 def test_members_that_were_not_measured_are_not_counted(project: Project) -> None:
     assert "0 of 3" not in project.run(survey="problem").output
-    result = project.run("--plan")
+    result = project.run("--plan", "-v")
     result.assert_output(0, "members no quorum")
     assert "0 of 3" not in result.output
 
 
 @pytest.mark.parametrize("verbose", [False, True])
-def test_a_plan_ends_with_a_summary_and_shows_file_contents_only_with_v(project: Project, verbose: bool) -> None:
+def test_a_plan_lists_its_steps_and_shows_its_changes_only_with_v(project: Project, verbose: bool) -> None:
     result = project.run("--plan", *["-v"] * verbose, at_30_a="diff")
-    summary = result.output.rpartition(" planned ")[2]
-    for part in ("Summary: what a recovery of cluster small will do", "Data loss: None.", "PLANNED"):
-        assert part in summary, result.output
-    assert ("+new line" in result.output) == verbose
-    assert ("a: edit /etc/a.conf" in result.output) == ("Add -v" in summary) == (not verbose)
+    assert "Touch the survivor" in result.output.partition("\nplan      1.")[0]
+    result.assert_output(0, "data loss None.", "PLANNED")
+    summary = "Summary: what a recovery of cluster small will do"
+    for detail in (summary, "Data loss: None.", "+new line", "A recovery would apply 5 changes on 3 hosts."):
+        assert (detail in result.output) == verbose, result.output
 
 
 def test_a_manual_task_appears_only_in_the_last_block(project: Project) -> None:
@@ -253,25 +275,25 @@ def test_a_manual_task_appears_only_in_the_last_block(project: Project) -> None:
 def test_an_interrupted_step_says_what_it_had_changed(
     project: Project, args: tuple[str, ...], fault: str, status: str, changed: str
 ) -> None:
-    result = project.run(*args, at_30_a=fault)
+    result = project.run("-v", *args, at_30_a=fault)
     assert result.exit == 2, result.output
     assert re.search(rf"Z {status}  30  a: Touch the survivor \(.* s\)\n", result.output)
     assert f"changed: {changed}" in result.flat
-    assert result.flat.count(changed) == 1
+    assert result.flat.count(f"changed: {changed}") == 1
     ends = [record.outcome for record in project.records(StepEnded) if record.step == "test_survivor[a]"]
     assert ends == ["interrupted"]
 
 
 @both
 def test_ctrl_c_in_an_action_is_journaled_as_interrupted(project: Project, args: tuple[str, ...]) -> None:
-    started = project.start("--confirm=small", *args, at_30_a="wait")
+    started = project.start("--confirm=small", "-v", *args, at_30_a="wait")
     started.until(lambda: "30 a" in project.applied, "the action")
     assert started.process.pid is not None
     os.killpg(started.process.pid, signal.SIGINT)
     if args:
         (project.folder / "go").touch()  # a worker handles the signal only once the test lets it continue
     result = started.finish()
-    result.assert_output(2, "INTERRUPTED Run the same command again", "members not checked")
+    result.assert_output(2, RESUMES, "members not checked")
     assert "!!!" not in result.output, result.output  # pytest's own message about Ctrl-C
     assert project.applied == ["20 b", "20 c", "30 a"]
     ends = {record.step: record.outcome for record in project.records(StepEnded)}
@@ -297,15 +319,13 @@ def ready(request):
 
 def test_a_released_step_that_never_started_is_not_called_interrupted(project: Project) -> None:
     (project.folder / "runbook" / "conftest.py").write_text(NEVER_BEGINS)
-    started = project.start("--confirm=small", "-n2", at_20_b="wait")
+    started = project.start("--confirm=small", "-v", "-n2", at_20_b="wait")
     started.until(lambda: "20 b" in project.applied, "the action")
     assert started.process.pid is not None
     os.killpg(started.process.pid, signal.SIGINT)
     (project.folder / "go").touch()
     result = started.finish()
-    result.assert_output(
-        2, "INTERRUPTED Run the same command again", "this step was next on c", "ended before it started"
-    )
+    result.assert_output(2, RESUMES, "this step was next on c", "ended before it started")
     assert {record.step: record.outcome for record in project.records(StepEnded)}["test_others[c]"] == "blocked"
     assert "started on c" not in result.flat
 
@@ -319,7 +339,7 @@ def test_a_second_ctrl_c_does_not_lose_the_report(project: Project) -> None:
     started.until(lambda: len(project.records(StepEnded)) >= 5, "the records of the blocked steps")
     os.kill(started.process.pid, signal.SIGINT)
     (project.folder / "go").touch()
-    started.finish().assert_output(2, "INTERRUPTED Run the same command again", "report.html")
+    started.finish().assert_output(2, RESUMES, "report.html")
 
 
 @both
@@ -354,7 +374,7 @@ def test_a_confirmed_run_goes_on_without_the_reader_of_its_output(project: Proje
 
 def test_the_record_from_the_worker_of_a_step_takes_precedence(project: Project) -> None:
     """Only the controller is interrupted. It reports every step, and then the worker finishes its step."""
-    started = project.start("--confirm=small", "-n2", at_30_a="wait")
+    started = project.start("--confirm=small", "-v", "-n2", at_30_a="wait")
     started.until(lambda: "30 a" in project.applied, "the action")
     assert started.process.pid is not None
     os.kill(started.process.pid, signal.SIGINT)
@@ -389,8 +409,8 @@ def pytest_runtest_teardown(item):
 def test_ctrl_c_at_the_end_of_a_step_leaves_it_finished(project: Project, moment: str) -> None:
     (project.folder / "runbook" / "conftest.py").write_text(moment)
     junit = project.folder / "junit.xml"
-    result = project.start("--confirm=small", f"--junitxml={junit}").finish()
-    result.assert_output(2, "INTERRUPTED Run the same command again")
+    result = project.start("--confirm=small", "-v", f"--junitxml={junit}").finish()
+    result.assert_output(2, RESUMES)
     assert [one.outcome for one in project.records(StepEnded) if one.step == "test_survivor[a]"] == ["passed"]
     assert "did not finish" not in result.flat + junit.read_text()
     assert "FAIL" not in result.flat

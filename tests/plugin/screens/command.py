@@ -1,4 +1,4 @@
-"""Run the `requorum` command on a fake cluster, in a process of its own."""
+"""Run the `requorum` command, or pytest, on a fake cluster, in a process of its own."""
 
 from __future__ import annotations
 
@@ -14,6 +14,7 @@ import pytest
 from requorum.audit.integrity.sign import KEY_VARIABLE, OFF
 from requorum.audit.journal.file import Journal
 from requorum.cli import main
+from tests.plugin.command_line import ROOT
 from tests.plugin.screens.situations import CASES
 from tests.unit.safeguards.deployments import FAKES
 
@@ -60,4 +61,8 @@ def _run(name: str, words: list[str], directory: Path) -> None:
     fake.write_inventory(directory).rename("prod.yaml")
     if case.situation.restore:
         Path("snapshot.db").write_bytes(case.situation.restore.snapshot())
+    if words[0] == "pytest":
+        sys.argv = words
+        plugins = ["--disable-plugin-autoload", "-p", "xdist", "-p", "pytest11.testinfra"]
+        sys.exit(pytest.main([str(ROOT / words[1]), *plugins, *words[2:]]))
     sys.exit(main([words[0], "-i", "prod.yaml", *words[1:]]))

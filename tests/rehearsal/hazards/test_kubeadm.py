@@ -71,7 +71,7 @@ def test_second_node_survives_and_the_first_bootstraps_a_cluster(lab: Lab) -> No
     done = run(lab)
     _assert_recovered(done, "lost", "only what Kubernetes creates by itself", "The revision was bumped")
     assert done.summary["survivor"] == lab.host(SECOND).name
-    assert re.search(r"cp-0\S+ +yes +serving +other cluster", done.output)
+    assert re.search(r"cp-0\S* +serving +other cluster", done.output)
     assert done.summary["writable_at"]
     assert_control_plane(lab, objects)
     keys = _backed_up_keys(done, FIRST)

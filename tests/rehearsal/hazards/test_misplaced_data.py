@@ -57,8 +57,9 @@ def _behind(lab: Lab) -> list[Write]:
 def _follow(lab: Lab, refusal: Done, writes: list[Write]) -> None:
     """Add the flag that a refusal prints, and assert that this ends the outage without a loss."""
     [survivor] = set(re.findall(r"--survivor ([\w.-]+)", refusal.flat))
-    [recommended] = re.findall(r"pytest runbook/ .*--survivor .*", refusal.output)
-    assert "--accept-loss" not in recommended
+    recommended = re.findall(r"pytest runbook/ .*--survivor .*", refusal.output)
+    assert recommended, refusal.output
+    assert "--accept-loss" not in " ".join(recommended)
     done = run(lab, "--survivor", survivor)
     assert_outcome(done, exit=0, outcome="recovered", verdict="restartable", says=["member.bak will be copied"])
     assert_cluster_complete(lab, writes)

@@ -46,10 +46,10 @@ FAILED_STEP = re.compile(
 """The failure block of a step, from its heading to the end of its advice."""
 
 BEFORE_ANY_STEP = re.compile(
-    r"^reason    The survey of .+\n(?:.*\n)*? +Expected: (?:.*\n)*? +Found: (?:.*\n)*?next {6}.+(?:\n {10}.+)*",
+    r"^cause     The survey of .+\n(?:.*\n)*? +Expected: (?:.*\n)*? +Found: (?:.*\n)*?next {6}.+(?:\n {10}.+)*",
     re.MULTILINE,
 )
-"""The reason and the advice in the last block, when the survey itself failed."""
+"""The cause and the advice at the end of the screen, when the survey itself failed."""
 
 
 def refused(

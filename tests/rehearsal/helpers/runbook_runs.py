@@ -9,7 +9,6 @@ import base64
 import json
 import os
 import random
-import re
 import subprocess
 import sys
 import time
@@ -102,8 +101,12 @@ def command(lab: Lab, *arguments: str, inventory: Path | None = None, reports: P
 
 
 def environment() -> dict[str, str]:
-    """Return the environment for a run, without the outer pytest's variables."""
-    return {name: value for name, value in os.environ.items() if not name.startswith(("PYTEST_", "COV_"))}
+    """Return the environment for a run, without the outer pytest's variables.
+
+    pytest gets `-v`, for each host's own findings, the whole confirmation and every step. The command ignores that.
+    """
+    inherited = {name: value for name, value in os.environ.items() if not name.startswith(("PYTEST_", "COV_"))}
+    return inherited | {"PYTEST_ADDOPTS": "-v"}
 
 
 def for_saboteur(wanted: dict[str, str]) -> dict[str, str]:
@@ -141,9 +144,8 @@ def run(
         is_watched: the witness of a lab with a past writes during the run. Turn that off to compare checksums.
     """
     words = command(lab, *arguments, inventory=inventory, reports=reports)
-    # `-v` adds each host's own text of a finding, the whole confirmation, and every step with its planned changes.
-    verbose = {} if "-q" in arguments else {"PYTEST_ADDOPTS": "-v"}
-    variables = environment() | verbose | dict(beside or {})
+    quiet = {"PYTEST_ADDOPTS": ""} if "-q" in arguments else {}
+    variables = environment() | quiet | dict(beside or {})
     return finish(lab, words, checkout, variables, reports, is_watched=is_watched)
 
 
@@ -209,7 +211,7 @@ def _in_base64(value: bytes) -> Iterator[bytes]:
 
 
 _HEADINGS = {"plan": "PLANNED", "preconditions": "READY", "checks": "PASSED"}
-"""The first word of the last block, where it is not the result class in capitals."""
+"""The first word of the result, where it is not the result class in capitals."""
 
 
 def assert_outcome(
@@ -235,9 +237,7 @@ def assert_outcome(
         heading = "REPAIRED"
     elif outcome == "recovered" and verdict == "restore":
         heading = "RESTORED"
-    # If the survey fails, the last block is the only one. The seal and the report precede a brief refusal.
-    starts_block = re.search(rf"\n\n(seal .*\n(?:(?: |report ).*\n)+)?{heading} ", f"\n\n{done.output}")
-    assert starts_block, f"expected the last block to start with {heading}:\n{done.output}"
+    assert f"\n\n{heading} " in f"\n\n{done.output}", f"expected the result {heading}:\n{done.output}"
     for phrase in says:
         assert flatten(phrase) in done.flat, f"expected {phrase!r} in:\n{done.output}"
     page = done.report.read_text(encoding="utf-8")

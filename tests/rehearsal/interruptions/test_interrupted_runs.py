@@ -87,7 +87,8 @@ def test_rerun_resumes_after_a_signal(lab3: Lab, tmp_path: Path, how: str, worke
 
     if how in ("ctrl-c", "sigterm"):
         assert first.exit == 2, first.output
-        assert "INTERRUPTED Run the same command again." in first.flat, first.output
+        assert "\nINTERRUPTED " in first.output, first.output
+        assert "The same command inspects the hosts and resumes." in first.flat, first.output
     else:
         assert first.exit == -9, first.output
     assert again.exit == 0, again.output

@@ -81,7 +81,7 @@ class User:
         return self.python(*self.command(verb, *flags), exit=exit)
 
     def pytest(self, folder: str, *flags: str, exit: int = 0) -> str:
-        arguments = [str(self.checkout / folder), "--inventory=prod.yaml", "--reports=reports", *flags]
+        arguments = [str(self.checkout / folder), "--inventory=prod.yaml", "--reports=reports", "-v", *flags]
         return self.python("pytest", *arguments, exit=exit)
 
     def advised(self, start: str) -> list[str]:
