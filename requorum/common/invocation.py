@@ -78,7 +78,7 @@ def command(
     revision = revision if to_revision is None else to_revision
     given = _current.decisions
     if mode == "abort" or (snapshot, revision) != own:  # the other flags were meant for other work
-        given = Decisions(lost=given.lost)
+        given = Decisions(lost=given.lost, skip_step=given.skip_step)
     return replace(
         _current,
         decisions=given | adding,
@@ -95,6 +95,7 @@ def plain(
     mode: str, decisions: Decisions = UNDECIDED, *, renew_certificates: bool = False, defragment: bool = False
 ) -> str:
     """Return the command for this run's cluster with these decisions in place of this run's own, ready to paste."""
+    decisions |= Decisions(skip_step=_current.decisions.skip_step)
     request = replace(_current, decisions=decisions, restore="", to_revision="", undelete=None)
     return replace(request, renew_certificates=renew_certificates, defragment=defragment).command(mode)
 
@@ -114,7 +115,7 @@ def again(adding: Decisions) -> str:
         elif word.partition("=")[0] not in takes_value:
             kept.append(word)
     end = kept.index("--") if "--" in kept else len(kept)
-    return f"{shlex.join(kept[:end])} {_current.decisions | adding} {shlex.join(kept[end:])}".rstrip()
+    return f"{shlex.join(kept[:end])} {_current.render(_current.decisions | adding)} {shlex.join(kept[end:])}".rstrip()
 
 
 def as_argument(path: object) -> str:

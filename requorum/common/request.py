@@ -122,7 +122,13 @@ class Request:
             words += ["--renew-certificates"] if self.renew_certificates else []
             words += ["--defragment"] if self.defragment else []
             words += identity_arguments(self.identities)
-        return shlex.join(words) if mode == "checks" else f"{shlex.join(words)} {self.decisions}".rstrip()
+        return shlex.join(words) if mode == "checks" else f"{shlex.join(words)} {self.render(self.decisions)}".rstrip()
+
+    def render(self, decisions: Decisions) -> str:
+        """Return flags for a command. pytest would load the conftest.py files above a path that is a word of its own."""
+        if program_of(self.typed):
+            return str(decisions)
+        return re.sub(r"--skip-step (?=\S*/)", "--skip-step=", str(decisions))
 
 
 def program_of(argv: Sequence[str]) -> tuple[str, ...]:

@@ -119,12 +119,14 @@ from requorum.internal._preflight import (
     verify_missing_hosts_stopped,
 )
 from requorum.internal._serving import verify_member_serves, verify_survivor_serves
+from requorum.plugin.site.skipping import SiteProblems
 from requorum.plugin.steps.checks import verify_settings, verify_size, verify_speed
 from requorum.plugin.steps.step import skip_comparison
 from requorum.remote.probes.volatile import check_lasting, describe_volatile
 from requorum.run.causes import Repairable
 from requorum.run.performance.defragmentation import Defragmentation, take_turns
 from requorum.run.performance.findings import Performance
+from requorum.run.roles import CONTROL_NODE
 from requorum.run.verdict import Verdict
 
 _SUBJECTS = {

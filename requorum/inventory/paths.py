@@ -78,25 +78,15 @@ def _steps_directory(value: Value, base_dir: Path) -> Path | None:
         return None
     try:
         path = path.resolve()
-        if any((path / part).is_dir() for part in _PARTS):
-            return path
-        is_directory, exists = path.is_dir(), path.exists()
     except (OSError, RuntimeError) as error:
         reason = error.strerror if isinstance(error, OSError) else str(error)
         value.reject(_STEPS_DIRECTORY, "check the path", f"{printable(str(path))}, which cannot be read ({reason})")
         return None
     where = printable(str(path))
-    if not exists:
-        value.reject(
-            _STEPS_DIRECTORY,
-            "correct the path; a relative one starts at the inventory's directory",
-            f"nothing at {where}",
-        )
-    elif not is_directory:
+    if os.path.isfile(path):
         value.reject(_STEPS_DIRECTORY, "write DIR, with the file in DIR/runbook/ or DIR/checks/", f"the file {where}")
-    elif path.name in _PARTS:
+    elif path.name in _PARTS and not any(os.path.isdir(path / part) for part in _PARTS):
         value.reject(_STEPS_DIRECTORY, f"write the directory above it, {printable(str(path.parent))}", where)
     else:
-        fix = f"put steps in {where}/runbook/ and checks in {where}/checks/"
-        value.reject(_STEPS_DIRECTORY, fix, f"{where}, which contains neither")
+        return path  # If it is missing or empty, the run says so, and `--skip-step` goes on without it.
     return None

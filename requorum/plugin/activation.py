@@ -19,7 +19,6 @@ from requorum.plugin import alluredir, options, passwords, signals
 from requorum.plugin.cluster import implementation_for
 from requorum.plugin.controller import CACHES_KEY, WORKER_INPUT_KEY, Controller
 from requorum.plugin.output import progress_hooks
-from requorum.plugin.output.confirm import SiteSteps
 from requorum.plugin.plans import approval as plan_approval
 from requorum.plugin.plans import simulation as plan_simulation
 from requorum.plugin.run_hooks import hooks_of
@@ -28,7 +27,7 @@ from requorum.plugin.scheduling.runner import StepRunner
 from requorum.plugin.scheduling.scheduler import Gate
 from requorum.plugin.site.allure import AllureRecorder
 from requorum.plugin.site.collection import SiteCollection
-from requorum.plugin.site.skipping import check_skipped
+from requorum.plugin.site.skipping import check_skipped, find_problems
 from requorum.plugin.state import RUN
 from requorum.run.lock import share_lock
 
@@ -87,11 +86,11 @@ def start_simulation(config: pytest.Config) -> None:
 
 
 def _load_sites(config: pytest.Config, mode: Mode, inventory: Inventory) -> SiteCollection | None:
-    """Import the site's steps, if the inventory has any. Raises UsageError if they cannot be used."""
+    """Import the site's steps, if the inventory has any."""
     roles = implementation_for(inventory).site_roles
     if not inventory.steps or roles is None:  # `create_run` refuses site steps where they cannot run.
         return None
-    sites = SiteCollection(config, mode, inventory.steps, roles)
+    sites = SiteCollection(config, mode, inventory, roles)
     sites.register_hooks(config)
     return sites
 
@@ -104,7 +103,7 @@ def _activate(config: pytest.Config, steps: StepRunner, sites: SiteCollection | 
     config.pluginmanager.register(steps, NAME)
     if sites:
         steps.sites = sites
-        steps.run.local_state.put(SiteSteps(step for site in sites.sites for step in site.steps.values()))
+        steps.run.local_state.put(find_problems(sites))
         config.pluginmanager.register(sites)
         config.pluginmanager.register(AllureRecorder(steps.run))
     hooks_of(steps.run).register_plugins(config)

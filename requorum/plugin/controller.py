@@ -45,6 +45,7 @@ from requorum.plugin.screens.names import HostNames
 from requorum.plugin.screens.next_step import Stop, with_next_step
 from requorum.plugin.screens.problems import show_problems
 from requorum.plugin.screens.state import show_state
+from requorum.plugin.site.skipping import admit_sites
 from requorum.plugin.steps.failure import failure_block
 from requorum.remote import RemoteError
 from requorum.remote.control_lock import LockedError
@@ -176,6 +177,8 @@ class Controller(StepRunner):
         if run.acts:
             run.place_copies(hooks_of(run).count_fetched_bytes())
         self._show_survey()
+        if self.sites and self.mode != "checks":
+            admit_sites(run, self.sites, self._write)
         self._check_locks(may_change=may_change)
         if note := check_version(run, will_change=may_change and run.acts):
             needs = "A run that changes hosts needs --allow-untested-version."
@@ -301,7 +304,9 @@ class Controller(StepRunner):
         if self.run.changes:
             self._copies = self._settle_copies(is_finished=not (self._stopped or session.exitstatus))
         attached = filter(None, map(failure_of, self._failed))
-        self._stop = Stop([failure for failure, _ in attached])
+        stopped_in = [report.nodeid for report in self._cut_short or self._failed]
+        site_steps = self.sites.name_steps(stopped_in) if self.sites else ()
+        self._stop = Stop([failure for failure, _ in attached], site_steps=site_steps)
         code = self._end(final, status=int(session.exitstatus))
         if session.exitstatus in (pytest.ExitCode.OK, pytest.ExitCode.TESTS_FAILED, pytest.ExitCode.INTERRUPTED):
             session.exitstatus = code

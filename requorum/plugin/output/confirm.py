@@ -20,6 +20,7 @@ from requorum.plugin.output.screen import Write
 from requorum.plugin.run_hooks import hooks_of
 from requorum.plugin.screens.plan import show_plan
 from requorum.plugin.signals import STOP_SIGNALS, ignore_hang_up
+from requorum.plugin.site.names import describe_skip
 from requorum.plugin.steps.definition import Step
 from requorum.plugin.steps.failure import Failure
 from requorum.remote.errors import AdvisedError
@@ -31,7 +32,7 @@ FRESH_SECONDS = 5.0
 
 
 class SiteSteps(list[Step]):
-    """The site's steps, in `Run.local_state`. The confirmation lists them before pytest collects them."""
+    """The site's steps that are not skipped, in `Run.local_state`. The confirmation lists them before pytest collects them."""
 
 
 class EarlyResults(dict[str, tuple[list[Record], Failure | None]]):
@@ -101,6 +102,8 @@ def _items(run: BaseRun) -> Iterator[Item]:
     yield from hooks_of(run).describe_client_changes()
     yield from procedures.leading.exceptions()
     yield from (("Site step", f"{step.number} {step.title}") for step in steps)
+    for given in run.inventory.decisions.skip_step:
+        yield "Skipped", f"{describe_skip(given)}, because of `--skip-step`."
     if steps and not procedures.leading.terms.is_rollback:
         yield "", f"{invocation.name('abort')} does not undo what site steps change."
     for procedure in procedures.active:

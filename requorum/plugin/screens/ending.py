@@ -13,7 +13,7 @@ from requorum.common import invocation
 from requorum.common.wording import command
 from requorum.etcd.tls.certificates import NO_CERTIFICATES
 from requorum.plugin.cluster import cluster_of
-from requorum.plugin.outcome import DONE, FIX, INTERRUPTED, NONE_CHOSEN, UNCHANGED, Tally
+from requorum.plugin.outcome import DONE, FAILED, FIX, INTERRUPTED, NONE_CHOSEN, UNCHANGED, Tally
 from requorum.plugin.output.alike import merge_tasks
 from requorum.plugin.output.layout import LABEL_WIDTH, flowed, grouped, labelled, sentence, unique
 from requorum.plugin.output.readiness import Readiness
@@ -131,7 +131,7 @@ def _describe_details(ending: Ending) -> list[str]:
     shows_no_plan = run.mode != "checks" and not run.acts
     if ending.is_verbose:
         shows_no_plan = not (run.acts and run.mode in ("recovery", "plan", "abort"))
-    if ended.result == "recovered":
+    if ended.result == "recovered" or _has_recovered_anyway(ending):
         lines += _describe_recovery(ending, names)
     elif shows_no_plan and run.diagnosis.verdict is Verdict.LOST and run.diagnosis.loss:
         lines.append(labelled("data loss", flowed(names.shorten(run.diagnosis.loss))))
@@ -145,6 +145,12 @@ def _describe_details(ending: Ending) -> list[str]:
         tasks = merge_tasks(ended.by_hand, run.inventory.all_names)
         lines += [labelled("to do", flowed(names.shorten_subject(task))) for task in tasks]
     return lines
+
+
+def _has_recovered_anyway(ending: Ending) -> bool:
+    """Return whether a recovery has run to its end and the cluster serves, although site steps have failed."""
+    has_ended = ending.ended.exit == FAILED and not ending.total.blocked
+    return ending.run.mode == "recovery" and has_ended and bool(ending.stop.site_steps and ending.ended.healthy)
 
 
 def _describe_totals(ending: Ending) -> list[str]:

@@ -19,6 +19,7 @@ from requorum.plugin.output.layout import flowed, grouped, unique
 from requorum.plugin.screens.choice import choose_advice
 from requorum.plugin.screens.names import HostNames
 from requorum.plugin.screens.state import blocking_problems, describe_state
+from requorum.plugin.site.names import offer_skip
 from requorum.plugin.steps.failure import Failure
 from requorum.run.advice import Tried
 from requorum.run.base_run import BaseRun
@@ -43,6 +44,8 @@ class Stop:
     """Why no step was started, if that is so."""
     advice: str = ""
     """What to do about that reason."""
+    site_steps: Sequence[str] = ()
+    """The names of the steps that failed or were interrupted, if all of them are site steps."""
 
 
 def with_next_step(ended: Ended, run: BaseRun, stop: Stop) -> Ended:
@@ -109,6 +112,10 @@ def _follow_failure(run: BaseRun, ended: Ended, stop: Stop, advice: Sequence[str
     if is_failed_check and not advice:
         return preview
     text = lines(*advice)
+    if stop.site_steps and run.mode != "checks" and not run.checks_readiness:
+        how = "was interrupted" if ended.exit == INTERRUPTED else "failed"
+        stopped = [f"The site step `{name}` {how}, and a rerun repeats it." for name in stop.site_steps]
+        text = lines(*stopped, text, offer_skip(stop.site_steps))
     if step := _split_off_command(text):
         return step
     # After advice with a command or an option of Requorum, repeating the same command would mislead.

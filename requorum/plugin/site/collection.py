@@ -2,26 +2,29 @@
 
 from __future__ import annotations
 
+import inspect
 import itertools
 import re
 from collections import Counter
-from collections.abc import Generator, Sequence
+from collections.abc import Collection, Generator, Sequence
 from contextlib import nullcontext
 from dataclasses import replace
-from pathlib import Path
 from types import ModuleType
 
 import pytest
 
+from requorum.audit.journal.file import SITE_PREFIX
 from requorum.audit.journal.records import Mode
+from requorum.inventory import Inventory
 from requorum.plugin import options
 from requorum.plugin.cluster import cluster_of
-from requorum.plugin.site.directories import Site, load_sites, unusable
+from requorum.plugin.outcome import UNCHANGED
+from requorum.plugin.site.directories import Site, load_sites
 from requorum.plugin.site.errors import SITE_ERRORS, describe_error, locate_error
 from requorum.plugin.site.fixtures import HOST_PARAMETER
-from requorum.plugin.site.names import StepName
-from requorum.plugin.site.nodes import is_plain_test, key_of, site_node, site_of, site_step_of, without_separators
-from requorum.plugin.site.placement import BY_FIXTURES, Shipped
+from requorum.plugin.site.names import CONFTEST, StepName, offer_skip
+from requorum.plugin.site.nodes import key_of, site_node, site_of, site_step_of, without_separators
+from requorum.plugin.site.placement import BY_FIXTURES, Shipped, is_plain
 from requorum.plugin.state import current_run
 from requorum.plugin.steps.definition import ATTRIBUTE, SiteRoles
 from requorum.run.base_run import BaseRun
@@ -40,24 +43,44 @@ _HOST_ID = re.compile(r"<host \d+>-|-?<host \d+>$")
 class SiteCollection:
     """Collects the tests of the site directories next to the shipped ones.
 
-    Creating it imports the site's code. That raises UsageError if the code cannot be used.
+    Creating it imports the site's code, apart from the files that `--skip-step` names.
     """
 
-    def __init__(self, config: pytest.Config, mode: Mode, roots: Sequence[Path], roles: SiteRoles) -> None:
+    def __init__(self, config: pytest.Config, mode: Mode, inventory: Inventory, roles: SiteRoles) -> None:
         directory = options.CHECKS if mode == "checks" else options.RUNBOOK
         is_whole = any((config.invocation_params.dir / arg).resolve() == directory for arg in config.args)
         self.sites: list[Site] = []
+        self.inspected: list[Site] = []
+        """The same, and in a check also each runbook/, which is only imported."""
+        self._config = config
         self._roles = roles
-        self._errors: list[str] = []
+        self._errors: dict[str, str] = {}
         self._order = itertools.count(1)
+        roots = inventory.steps
         if any(root.resolve() == directory.parent for root in roots):
-            raise unusable(f"{directory.parent} contains Requorum's own steps. Use a directory of your own.")
-        if is_whole:
-            self.sites = load_sites(config, roots, Shipped.read(directory, roles.by_name, are_checks=mode == "checks"))
+            raise options.usage_error(
+                f"The inventory's `steps` names {directory.parent}, which contains Requorum's own steps.",
+                f"Use a directory of your own. {UNCHANGED}",
+            )
+        if not is_whole:
+            return
+        runbook = Shipped.read(options.RUNBOOK, roles.by_name, are_checks=False)
+        if mode == "checks":
+            self.sites = load_sites(config, roots, Shipped.read(directory, roles.by_name, are_checks=True), ())
+            self.inspected = [*self.sites, *load_sites(config, roots, runbook, ())]
+        else:
+            self.sites = load_sites(config, roots, runbook, inventory.decisions.skip_step)
+            self.inspected = self.sites
 
     @property
     def step_names(self) -> list[StepName]:
         return [name for site in self.sites for name in site.step_names]
+
+    def name_steps(self, ids: Collection[str]) -> tuple[str, ...]:
+        """Return the values of `--skip-step` for these steps; none if one of them is a shipped step."""
+        if not all(step.startswith(SITE_PREFIX) for step in ids):
+            return ()
+        return tuple(dict.fromkeys(StepName.parse(step).shorten(self.step_names) for step in ids))
 
     def register_hooks(self, config: pytest.Config) -> None:
         """Register the hooks of each conftest.py. As in pytest, those about one test apply only below its directory."""
@@ -73,7 +96,10 @@ class SiteCollection:
                         manager.register(hooks)
                 except SITE_ERRORS as error:
                     where = locate_error(error, [site.root]) or f"At {conftest.__file__}"
-                    raise unusable(where, describe_error(error)) from None
+                    site.faults[site.name_of(directory / CONFTEST)] = f"{where}\n{describe_error(error)}"
+                    if manager.is_registered(hooks):
+                        manager.unregister(hooks)
+            site.leave_out(site.faults)
             for file in site.modules:
                 manager._dirpath2confmods[file.parent] = [h for d, h in registered.items() if file.is_relative_to(d)]
 
@@ -89,7 +115,8 @@ class SiteCollection:
             report.result.extend(site_node(collector, site, site.root) for site in self.sites)
         elif site and not report.passed:
             error = report.call.excinfo.value
-            self._errors += [locate_error(error, [site.root]) or f"At {collector.path}", describe_error(error)]
+            where = locate_error(error, [site.root]) or f"At {collector.path}"
+            self._errors[site.name_of(collector.path)] = f"{where}\n{describe_error(error)}"
             return pytest.CollectReport(report.nodeid, "passed", None, [])
         return report
 
@@ -101,6 +128,13 @@ class SiteCollection:
             return made
         orders: dict[str, int] = {}
         return [self._renamed(collector, item, orders) if hasattr(item, "callspec") else item for item in made]
+
+    @pytest.hookimpl(specname="pytest_pycollect_makeitem", tryfirst=True)
+    def pytest_leave_out_unplaced(self, collector: pytest.Collector, obj: object) -> list[pytest.Item] | None:
+        """Keep pytest from collecting a test in runbook/ that has no position."""
+        function = getattr(obj, "__func__", obj)
+        is_in_runbook = site_of(collector) is not None and current_run(self._config).mode != "checks"
+        return [] if is_in_runbook and inspect.isfunction(function) and is_plain(function) else None
 
     def _renamed(self, parent: pytest.Collector, item: pytest.Function, orders: dict[str, int]) -> pytest.Function:
         if HOST_PARAMETER not in item.callspec.params:
@@ -120,18 +154,25 @@ class SiteCollection:
 
     def require_usable(self, collected: Sequence[pytest.Item]) -> None:
         """Raise UsageError for a mistake that would otherwise show only when its step is reached."""
+        run = current_run(self._config)
         items = [item for item in collected if site_of(item)]
-        errors = list(self._errors)
+        ids = Counter(item.nodeid for item in items)
+        errors = dict(self._errors)  # by the value of `--skip-step` that avoids them
         for item in items:
+            name = StepName.parse(item.nodeid)
             if not isinstance(item, pytest.Function) or ORDER not in item.stash:
-                errors.append(f"{item.nodeid} is not an ordinary test function whose name starts with test_.")
+                errors[name.file] = f"{item.nodeid} is not an ordinary test function whose name starts with test_."
                 continue
+            if ids[item.nodeid] > 1:
+                errors[name.file] = f"Two tests have the id {item.nodeid}."
             known = {"request", *item._fixtureinfo.name2fixturedefs}
-            where = f"At {item.path}:{(item.reportinfo()[1] or 0) + 1} ({item.originalname})"
-            errors += [f"{where}\nThere is no fixture named {n!r}." for n in item.fixturenames if n not in known]
-        errors += [f"Two tests have the id {i}." for i, n in Counter(item.nodeid for item in items).items() if n > 1]
+            unknown = [f"There is no fixture named {n!r}." for n in item.fixturenames if n not in known]
+            if unknown and not name.find_skip(run.inventory.decisions.skip_step):
+                where = f"At {item.path}:{(item.reportinfo()[1] or 0) + 1} ({item.originalname})"
+                errors[name.shorten(self.step_names)] = "\n".join([where, *unknown])
         if errors:
-            raise unusable(*dict.fromkeys(errors))
+            advice = "Correct that." if run.mode == "checks" else f"Correct that. {offer_skip(errors)}"
+            raise options.usage_error(f"The site steps cannot be used. {UNCHANGED}", *errors.values(), advice)
 
     def left_out(self, collected: Sequence[pytest.Function]) -> list[str]:
         """Return the site's tests that pytest did not collect."""
@@ -159,14 +200,6 @@ class SiteCollection:
         if given := name.find_skip(run.inventory.decisions.skip_step):
             pytest.skip(f"An earlier run of this recovery was given `--skip-step {given}`.")
 
-    @pytest.hookimpl(tryfirst=True)
-    def pytest_pyfunc_call(self, pyfuncitem: pytest.Function) -> bool | None:
-        """Call a plain test once. Unlike a step, it is not repeated for each outage that `--preconditions` assumes."""
-        if not is_plain_test(pyfuncitem):
-            return None
-        pyfuncitem.obj(**{name: pyfuncitem.funcargs[name] for name in pyfuncitem._fixtureinfo.argnames})
-        return True
-
     def parametrize(self, metafunc: pytest.Metafunc, run: BaseRun) -> None:
         """Complete a site test's step with its default role, and give the test its hosts."""
         step = site_step_of(metafunc.definition)
@@ -177,9 +210,7 @@ class SiteCollection:
             step = replace(step, on=next(roles, self._roles.default))
         setattr(metafunc.function, ATTRIBUTE, step)
         hosts: Sequence[object]
-        if run.mode == "preconditions" and is_plain_test(metafunc.definition):
-            hosts = run.hosts(step.on)
-        elif run.acts or run.mode in ("checks", "preconditions"):
+        if run.acts or run.mode in ("checks", "preconditions"):
             hosts = cluster_of(run).targets(replace(step, needs_login=False))
         else:  # nothing was confirmed, so not even a step on the control node may run
             hosts = ()

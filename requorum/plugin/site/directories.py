@@ -1,4 +1,4 @@
-"""Load and check the site directories. This happens before the survey, so a mistake in them costs nothing."""
+"""Load and check the site directories. A mistake is recorded with its file, so that a run can go on without it."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ import os
 import sys
 import unittest
 from collections import Counter
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -17,10 +17,8 @@ from types import ModuleType
 
 import pytest
 
-from requorum.plugin.options import usage_error
-from requorum.plugin.outcome import UNCHANGED
 from requorum.plugin.site.errors import SITE_ERRORS, SiteError, describe_error, is_site_file, locate_error
-from requorum.plugin.site.names import CONFTEST, StepName
+from requorum.plugin.site.names import CONFTEST, StepName, is_file_named
 from requorum.plugin.site.nodes import without_separators
 from requorum.plugin.site.placement import Shipped, is_plain
 from requorum.plugin.steps.definition import Step
@@ -99,6 +97,12 @@ class Site:
     """The test modules, by file."""
     steps: dict[tuple[Path, str], Step] = field(default_factory=dict)
     """By file and name. The name of a method starts with its class, as in ``TestTime::test_synced``."""
+    files: list[str] = field(default_factory=list)
+    """The names of the directory and its Python files, whether or not they were imported."""
+    faults: dict[str, str] = field(default_factory=dict)
+    """Why a file or the whole directory cannot be used, by its name."""
+    unplaced: list[str] = field(default_factory=list)
+    """The tests in runbook/ that have no `@step`, as FILE::FUNCTION. They never run."""
 
     def name_of(self, file: Path) -> str:
         """Return what step ids and `--skip-step` call a file."""
@@ -108,33 +112,40 @@ class Site:
     def step_names(self) -> list[StepName]:
         return [StepName(self.name_of(file), test) for file, test in self.steps]
 
+    def leave_out(self, names: Collection[str]) -> None:
+        """Go on without the tests of these files."""
+        self.modules = {
+            file: module for file, module in self.modules.items() if not is_file_named(self.name_of(file), names)
+        }
+        self.steps = {(file, test): step for (file, test), step in self.steps.items() if file in self.modules}
 
-def unusable(*messages: str) -> pytest.UsageError:
-    return usage_error(
-        f"The site steps cannot be used. {UNCHANGED}", *messages, "Fix this, or remove `steps` from the inventory."
-    )
 
-
-def load_sites(config: pytest.Config, roots: Sequence[Path], shipped: Shipped) -> list[Site]:
-    """Import the site directories and place their steps. Raises UsageError with the first error of each file."""
+def load_sites(config: pytest.Config, roots: Sequence[Path], shipped: Shipped, skipped: Collection[str]) -> list[Site]:
+    """Import the site directories, except for the skipped files, and place their steps."""
     sites: list[Site] = []
-    errors: list[str] = []
     for number, root in enumerate(roots, start=1):
         part = root / ("checks" if shipped.are_checks else "runbook")
-        if not part.is_dir():
-            continue
+        files: list[Path] = []
+        fault = ""
         try:
-            files = list(_python_files(part))
+            if part.is_dir():
+                files = [*root.glob(CONFTEST), *_python_files(part)]
+            elif {"checks", "runbook"}.isdisjoint(os.listdir(root)):
+                fault = f"{root}, which the inventory's `steps` names, contains neither runbook/ nor checks/."
+            else:
+                continue
         except OSError as error:
-            errors.append(f"{error.filename} cannot be read: {error.strerror}.")
-            continue
+            fault = f"{error.filename} cannot be read: {error.strerror}. The inventory's `steps` names {root}."
         search = list(dict.fromkeys([part, *(file.parent for file in files if _is_test_file(file)), root]))
         label = f"{root.name}#{number}" if any(site.label == root.name for site in sites) else root.name
-        sites.append(Site(root, label, Importer(config, root, f"requorum_site_{number}", search)))
-        for file in [*root.glob(CONFTEST), *files]:
-            errors += _load_file(sites[-1], file, shipped)
-    if errors:
-        raise unusable(*dict.fromkeys(errors))
+        site = Site(root, label, Importer(config, root, f"requorum_site_{part.name}_{number}", search))
+        sites.append(site)
+        site.files = [f"{site.name_of(root)}/", *map(site.name_of, files)]
+        if fault:
+            site.faults[site.files[0]] = fault
+        for file in files:
+            if not is_file_named(site.name_of(file), [*skipped, *site.faults]):
+                _load_file(site, file, shipped)
     return sites
 
 
@@ -151,28 +162,31 @@ def _is_test_file(file: Path) -> bool:
     return file.stem.startswith("test_") or file.stem.endswith("_test")
 
 
-def _load_file(site: Site, file: Path, shipped: Shipped) -> list[str]:
-    """Add a file to the site, and return its errors."""
+def _load_file(site: Site, file: Path, shipped: Shipped) -> None:
+    """Add a file to the site, or to its faults."""
     place = str(file)
     try:
         _check_source(file)
         if file.name != CONFTEST and not _is_test_file(file):
-            return []
+            return
         with site.importer.activated():
             module = site.importer.load(file)
         _refuse_host_fixture(module)
         if file.name == CONFTEST:
             site.conftests[file.parent] = module
-            return []
+            return
         site.modules[file] = module
         for name, function in _tests_in(module):
+            if is_plain(function) and not shipped.are_checks:
+                site.unplaced.append(f"{site.name_of(file)}::{name}")
+                continue
             place = f"{file}:{inspect.unwrap(function).__code__.co_firstlineno} ({name})"
             if inspect.iscoroutinefunction(function) or inspect.isgeneratorfunction(function):
                 raise SiteError("A test must be an ordinary function, without async or yield.")
             site.steps[file, name] = shipped.define(function)
     except (*SITE_ERRORS, pytest.skip.Exception) as error:
-        return [f"{locate_error(error, [site.root]) or f'At {place}'}\n{describe_error(error)}"]
-    return []
+        where = locate_error(error, [site.root]) or f"At {place}"
+        site.faults[site.name_of(file)] = f"{where}\n{describe_error(error)}"
 
 
 def _check_source(file: Path) -> None:

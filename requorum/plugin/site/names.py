@@ -7,6 +7,8 @@ from collections.abc import Collection
 from dataclasses import dataclass
 
 from requorum.audit.journal.file import SITE_PREFIX
+from requorum.common import invocation
+from requorum.common.decisions import Decisions
 
 CONFTEST = "conftest.py"
 
@@ -43,8 +45,8 @@ class StepName:
         return self.full if is_shared else name
 
     def find_skip(self, skipped: Collection[str]) -> str:
-        """Return the value of `--skip-step` that names this step or its file; empty if there is none."""
-        return next((given for given in skipped if self.is_called(given) or is_file_named(self.file, [given])), "")
+        """Return the value of `--skip-step` that names this step; empty if there is none."""
+        return next((given for given in skipped if self.is_called(given)), "")
 
 
 def is_file_named(file: str, names: Collection[str]) -> bool:
@@ -54,3 +56,16 @@ def is_file_named(file: str, names: Collection[str]) -> bool:
         if file == name or (directory.endswith("/") and file.startswith(directory)):
             return True
     return False
+
+
+def offer_skip(names: Collection[str]) -> str:
+    """Return advice that ends with the operator's command, with `--skip-step` for these steps or files."""
+    command = invocation.again(Decisions(skip_step=tuple(names)))
+    return f"To go on without `{'`, `'.join(names)}`, run:\n  {command}"
+
+
+def describe_skip(given: str) -> str:
+    """Return what a value of `--skip-step` leaves out."""
+    if "::" not in given and given.endswith(("/", ".py")):
+        return f"Every site step in {given.removesuffix(CONFTEST)}"
+    return f"The site step `{given}`"

@@ -1,4 +1,4 @@
-"""Turn what a site wrote in `@step`, or a plain test, into a complete step with a number."""
+"""Turn what a site wrote in `@step`, or a plain check, into a complete step with a number."""
 
 from __future__ import annotations
 
@@ -55,8 +55,6 @@ class Shipped:
             when = when if self.are_checks else neighbour.when
         elif self.are_checks:
             number = max((step.number for step in self.steps.values()), default=0) + 0.5
-        elif is_plain(function):
-            number = min(step.number for step in self.steps.values()) + 0.5  # the first step only checks the verdict
         else:
             raise SiteError('@step needs a place: before="NAME", after="NAME" or a number such as 41.45.')
         title = _title(function, declared.title)

@@ -23,11 +23,13 @@ def test_directories_start_at_the_inventory(tmp_path: Path, steps: str, names: l
     assert load_steps(tmp_path, steps).steps == tuple(tmp_path.resolve() / name for name in names)
 
 
+def test_a_missing_or_empty_directory_is_left_to_the_run(tmp_path: Path) -> None:
+    assert [path.name for path in load_steps(tmp_path, "[missing, empty]").steps] == ["missing", "empty"]
+
+
 @pytest.mark.parametrize(
     ("steps", "message"),
     [
-        ("missing", "found nothing at "),
-        ("[site, empty]", "empty, which contains neither"),
         ("prod.yaml", "found the file "),
         ("site/runbook", "write the directory above it"),
         ("{a: b}", "found a mapping"),
