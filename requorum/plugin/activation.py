@@ -111,5 +111,5 @@ def _activate(config: pytest.Config, steps: StepRunner, sites: SiteCollection | 
         config.pluginmanager.register(Gate(config, steps.place_of), barriers.NAME)
     else:
         blocks_on_failure = steps.mode not in ("preconditions", "checks")
-        leader = barriers.Barriers(config, steps.place_of, blocks_on_failure, steps.not_run, steps.interrupt)
+        leader = barriers.Barriers(config, steps.place_of, blocks_on_failure, steps.interrupt)
         config.pluginmanager.register(leader, barriers.NAME)

@@ -1,10 +1,14 @@
-"""Why `--preconditions` cannot evaluate a step on a healthy cluster."""
+"""Why a run that changes nothing defers a step, or a part of it."""
 
 from __future__ import annotations
 
 NEEDS_LOST_QUORUM = "needs lost quorum"
 
 NO_PRECONDITIONS = "the step has no preconditions"
+
+NOT_RUN = "a run with --preconditions stops before the action and the postconditions"
+
+SIMULATED = "a plan only simulates the action, and evaluates no postcondition"
 
 
 class DeferredError(Exception):

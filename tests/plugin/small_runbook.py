@@ -72,8 +72,7 @@ def pytest_configure(config):
         plugin = scheduler.Gate(config, place_of)
     else:
         plugin = barriers.Barriers(
-            config, place_of, not config.option.preconditions,
-            lambda nodeid, why: note("not_run", nodeid=nodeid, why=why), lambda: None,
+            config, place_of, not config.option.preconditions, lambda: None,
         )
     config.pluginmanager.register(plugin, barriers.NAME)
 
@@ -88,6 +87,9 @@ def pytest_collection_modifyitems(items):
 
 def pytest_runtest_logreport(report):
     if not WORKER:
+        status, why = barriers.status_of(report)
+        if status == "blocked" and why.startswith("not started: "):
+            note("not_run", nodeid=report.nodeid, why=why.removeprefix("not started: "))
         note("reports", nodeid=report.nodeid, when=report.when, outcome=report.outcome, text=str(report.longrepr))
 
 

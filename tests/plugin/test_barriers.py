@@ -143,7 +143,7 @@ def test_a_failure_in_a_non_blocking_step_lets_the_run_continue(rehearsal: Rehea
 def test_x_stops_after_the_current_step(rehearsal: Rehearsal, args: tuple[str, ...]) -> None:
     assert rehearsal.run(*args, "-x", **{"20_b": "fail"}) == 1
     assert sorted(rehearsal.stamps("end")) == sorted(ORDER[:6])
-    assert rehearsal.reports("skipped") == {}
+    assert sorted(rehearsal.reports("skipped")) == sorted(AFTER_20)
     assert sorted(nodeid.rpartition("::")[2] for nodeid in rehearsal.not_run) == sorted(AFTER_20)
     assert "stopping after 1 failures" in rehearsal.output
     assert set(rehearsal.not_run.values()) == {"stopping after 1 failures"}

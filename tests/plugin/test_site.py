@@ -317,7 +317,7 @@ def test_nothing_runs_without_a_confirmation(sites: Sites) -> None:
 
 def test_an_assertion_without_a_message_shows_its_code(sites: Sites) -> None:
     sites.write("site/checks/test_a.py", "def test_x(host):\n    assert host.file('BASE/absent').exists")
-    sites.check().assert_output(1, "found: The assertion is false.", f"assert host.file('{sites.base}/absent').exists")
+    sites.check().assert_output(1, f"`host.file('{sites.base}/absent').exists` is False", "test_a.py:4")
 
 
 def test_a_check_cannot_have_an_action(sites: Sites) -> None:

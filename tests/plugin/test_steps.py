@@ -341,14 +341,14 @@ def test_preconditions_defers_what_an_earlier_step_establishes(project: Project)
     result.assert_output(0, "later    20  b: the host is ready: step 10 establishes it", "Nothing was changed")
     assert project.applied == []
     assert {record.word for record in project.records(PhaseEnded)} == {"precondition"}
-    deferred = [record for record in project.records(StepEnded) if record.outcome == "deferred"]
-    assert [record.step for record in deferred] == ["test_others[b]"]
+    deferred = [record for record in project.records(StepEnded) if "step 10 establishes it" in record.reason]
+    assert [(record.step, record.outcome) for record in deferred] == [("test_others[b]", "deferred")]
 
 
 def test_preconditions_checks_every_step_despite_failures(project: Project) -> None:
     result = project.run("--preconditions", at_10_bastion="precondition")
     result.assert_output(6, "found:    too few hosts")
-    assert [record.outcome for record in project.records(StepEnded)] == ["failed", *["passed"] * 5]
+    assert [record.outcome for record in project.records(StepEnded)] == ["failed", *["deferred"] * 5]
 
 
 @pytest.mark.parametrize(("verdict", "steps"), [("healthy", 1), ("degraded", 1), ("lost", 6)])

@@ -623,6 +623,17 @@ class Attached:
 
 
 @dataclass(frozen=True)
+class Printed:
+    """What a step wrote to `stdout` or `stderr`. It is capped, and secrets are redacted."""
+
+    kind: ClassVar[str] = "printed"
+    step: str
+    host: str
+    stream: str
+    text: str
+
+
+@dataclass(frozen=True)
 class FetchPending:
     """A backup that has to be fetched before the run ends. A `BackupVerified` with the same `copy` completes it."""
 
@@ -774,6 +785,7 @@ Record = (
     | SectionBegan
     | SectionEnded
     | Attached
+    | Printed
     | FetchPending
     | BackupVerified
     | KeysDiscarded

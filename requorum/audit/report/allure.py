@@ -182,6 +182,7 @@ class _Writer:
         result.description = visible(step.description) or None
         result.steps = [self.phase(phase) for phase in step.phases]
         self.add_events(result, step.events)
+        result.attachments += [self.attachment(order, stream, text) for stream, text in step.printed.items()]
         result.steps.sort(key=lambda item: item.start)
         return result
 

@@ -187,6 +187,8 @@ class _Builder:
                 step = self._step(record.step).report
                 step.ended, step.host, step.record = entry.at, step.host or record.host, entry.number
                 step.outcome, step.reason = record.outcome, record.reason
+            case records.Printed():
+                self._step(record.step).report.printed[record.stream] = record.text
             case records.BackupVerified():
                 _add_backup(report.backups, record)
             case records.KeysDiscarded():

@@ -137,6 +137,8 @@ class StepReport:
     """The events outside of the step's phases."""
     record: int = 0
     """The number of the journal record that ends the step."""
+    printed: dict[str, str] = field(default_factory=dict)
+    """What the step printed, by stream."""
 
     @property
     def name(self) -> str:

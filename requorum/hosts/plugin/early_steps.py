@@ -29,6 +29,7 @@ from requorum.plugin.output.confirm import EarlyResults, SiteSteps
 from requorum.plugin.scheduling.concurrent import bind
 from requorum.plugin.steps.definition import ATTRIBUTE, Step
 from requorum.plugin.steps.failure import Failure, StepFailedError
+from requorum.plugin.steps.printing import copying_prints, record_prints
 from requorum.plugin.steps.step import StepContext, set_current_step
 from requorum.remote.step_local import own_step
 
@@ -46,7 +47,8 @@ class _BufferedJournal(Journal):
 def run_early_steps(config: pytest.Config, run: Run) -> bool:
     """Run the leading read-only steps until one refuses the run, and return whether none did."""
     results, began = run.local_state.put(EarlyResults()), time.monotonic()
-    with suppress(Exception, pytest.skip.Exception):  # Such a step has no result, so pytest runs it and reports why.
+    # A step that raises anything else has no result, so pytest runs it and reports why.
+    with suppress(Exception, pytest.skip.Exception), copying_prints():
         for function, hosts in _leading_steps(config, run):
             pending = {host: start_daemon(_run_step, run, function, host) for host in hosts}
             results.update({f"{function.__name__}[{host}]": future.result() for host, future in pending.items()})
@@ -87,4 +89,6 @@ def _run_step(run: Run, function: Callable[..., None], host: str) -> tuple[list[
             bind(function, get_type_hints(function), run, host)()
         except StepFailedError as error:
             return notebook.records, error.failure
+        finally:
+            record_prints(context)
     return notebook.records, None

@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 
 from requorum.audit.journal.records import Noted, PhaseEnded, Planned, PlannedStep, Record, StepEnded, StepOutcome
 from requorum.plugin.output.layout import status_and_number, unique, wrap
-from requorum.run.deferred import NO_PRECONDITIONS
+from requorum.run.deferred import NO_PRECONDITIONS, NOT_RUN
 
 ASSUMPTION = "Quorum is lost one day. Each member is tried as the survivor and as a joiner."
 
@@ -126,7 +126,7 @@ class Readiness:
 
 def _is_explained(end: StepEnded, result: _Result) -> bool:
     """Return whether the rows of a step's preconditions show how it ended on a host. A plain test has no such rows."""
-    if end.outcome == "blocked" or end.reason == NO_PRECONDITIONS:
+    if end.outcome == "blocked" or end.reason in (NO_PRECONDITIONS, NOT_RUN):
         return True
     rows = [text for text, row in result.rows.items() if row.outcomes.get(end.host) == end.outcome]
     return any(end.outcome != "deferred" or end.reason.startswith(f"{text}: ") for text in rows)

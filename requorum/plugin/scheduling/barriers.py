@@ -3,8 +3,7 @@
 In a single process this plugin lets each item start or skips it. Under pytest-xdist it decides in the controller which
 group of items may start; `scheduler.Lanes` carries that out and `scheduler.Gate` enforces it in the workers.
 
-Every item ends in one of four ways: with its own reports; as BLOCKED (skipped); as INTERRUPTED (failed, effect unknown);
-or with a call of `on_not_run` if the run was stopped.
+Every item ends in one of three ways: with its own reports, as BLOCKED (skipped), or as INTERRUPTED (failed, effect unknown).
 """
 
 from __future__ import annotations
@@ -30,10 +29,6 @@ BLOCKED = "BLOCKED: "
 
 INTERRUPTED = "INTERRUPTED: "
 """The prefix of the failure text of an item that started and did not finish."""
-
-OnNotRun = Callable[[str, str], None]
-"""Called with the node id and the reason for each item that did not start because the run was stopped."""
-
 
 Status = Literal["", "blocked", "interrupted"]
 _STATUS = "requorum_status"
@@ -69,11 +64,10 @@ class Barriers:
         config: pytest.Config,
         place_of: PlaceOf,
         block_on_failure: bool,
-        on_not_run: OnNotRun,
         on_interrupt: Callable[[], None],
     ) -> None:
         self._config, self._place_of = config, place_of
-        self._block_on_failure, self._on_not_run, self._on_interrupt = block_on_failure, on_not_run, on_interrupt
+        self._block_on_failure, self._on_interrupt = block_on_failure, on_interrupt
         self._plan: tuple[Placed, ...] = ()
         self._index: dict[str, int] = {}
         self._groups: tuple[tuple[int, ...], ...] = ()
@@ -220,13 +214,10 @@ class Barriers:
                 continue
             if index in self._begun | self._begun_early:
                 self.interrupted(index, stopped or "no result arrived")
-            elif stopped:
-                self._on_not_run(placed.nodeid, stopped)
             else:
                 path, line, _ = placed.location
-                self._report(
-                    placed, "skipped", (path, line or 0, BLOCKED + self.blocked), "setup", ("blocked", self.blocked)
-                )
+                reason = f"not started: {stopped}" if stopped else self.blocked
+                self._report(placed, "skipped", (path, line or 0, BLOCKED + reason), "setup", ("blocked", reason))
                 self._report(placed, "passed", None, "teardown")
 
     def _report(

@@ -41,6 +41,7 @@ from requorum.plugin.site.nodes import is_plain_test, site_of, site_step_id
 from requorum.plugin.steps.assertions import describe_mismatch
 from requorum.plugin.steps.definition import ATTRIBUTE, Step
 from requorum.plugin.steps.failure import Effect, Failure, StepFailedError, failure_block
+from requorum.plugin.steps.printing import copying_prints, record_prints
 from requorum.plugin.steps.step import (
     FIX_AND_RERUN,
     StepContext,
@@ -92,6 +93,8 @@ class StepRunner:
         self._config = config
         self._collected: list[pytest.Function] = []
         self._is_refused = False
+        self._deferred: dict[str, str] = {}
+        """Why each deferred step was deferred, by node id."""
         self._concurrent = ConcurrentHosts(run, self.place_of)
         self.run = run
         self.sites: SiteCollection | None = None
@@ -210,6 +213,8 @@ class StepRunner:
         step = step_id(nodeid)
         if nodeid.startswith(SITE_PREFIX):
             reason = redact_site_text(reason)
+        if how == "deferred":
+            self._deferred[nodeid] = reason
         self.run.journal.add(StepEnded(step, step.partition("[")[2].rstrip("]"), how, reason))
 
     @pytest.hookimpl(wrapper=True, tryfirst=True)
@@ -217,10 +222,11 @@ class StepRunner:
         """Run a step. The first item of a parallel step may run it on all its hosts."""
         has_run = self._concurrent.has_result(pyfuncitem) or self._early_result(pyfuncitem)
         if not has_run and (group := self._concurrent.group_from(pyfuncitem)):
-            self._run_together(group)
+            with copying_prints():
+                self._run_together(group)
         if not self._concurrent.has_result(pyfuncitem):
             context = self._context_of(pyfuncitem)
-            with self.run.running(context.id, context.host), self._recording(pyfuncitem, context):
+            with self.run.running(context.id, context.host), self._recording(pyfuncitem, context), copying_prints():
                 yield
             return True
         return (yield)
@@ -300,7 +306,7 @@ class StepRunner:
                 if context.is_site and context.is_failure(error):
                     fail_outside_phases(title_of(pyfuncitem), error)
                 raise
-            self._record_end(nodeid, "deferred" if context.deferred else "passed", context.deferred)
+            self._record_end(nodeid, "deferred" if context.reason_to_defer else "passed", context.reason_to_defer)
         except pytest.skip.Exception as skipped:
             self._record_end(nodeid, "skipped", _skip_reason(skipped))
             raise
@@ -323,6 +329,7 @@ class StepRunner:
             raise
         finally:
             set_current_step(None)
+            record_prints(context)
 
     def _skip_if_postponed(self, step: Step, context: StepContext, failure: Failure) -> None:
         """End a failed step as skipped if the run can do without its work. A site's step may guard anything."""
@@ -345,6 +352,10 @@ class StepRunner:
         """Replace the traceback with a failure block. Only a bug in Requorum keeps its traceback."""
         report = yield
         error = call.excinfo.value if call.excinfo else None
+        if call.when == "call" and item.nodeid in self._deferred:
+            report.outcome = "skipped"  # as in Allure
+            report.longrepr = (str(item.path), (item.location[1] or 0) + 1, f"DEFERRED: {self._deferred[item.nodeid]}")
+            vars(report).pop("wasxfail", None)
         if site_of(item):
             _redact_report(report)
         if call.when == "setup" and isinstance(error, pytest.skip.Exception) and self._may_be_left_out(item):

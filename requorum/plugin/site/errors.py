@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from requorum.common.environment_secrets import hide_environment
-from requorum.plugin.steps.assertions import assertion_message
+from requorum.plugin.site.assertions import describe_assertion
 from requorum.remote.recording import recorded_errors
 from requorum.remote.redact import redact
 
@@ -38,8 +38,7 @@ def redact_site_text(text: str) -> str:
 def describe_error(error: BaseException) -> str:
     """Return what went wrong, with secrets redacted."""
     if isinstance(error, AssertionError):
-        assertion = assertion_message(error)
-        return "The assertion is false." if assertion in ("no", "none", "nothing") else _redact_error(assertion)
+        return _redact_error(describe_assertion(error))
     if isinstance(error, (SiteError, pytest.fail.Exception)):
         return redact_site_text(str(error))
     message = error.msg if isinstance(error, SyntaxError) else str(error)

@@ -14,6 +14,7 @@ _INTROSPECTION = re.compile(r"\n *\+ +(where|and) ")
 _STRING = re.compile(r"""'(?:[^'\\\n]|\\.)*'|"(?:[^"\\\n]|\\.)*\"""")
 _PART_OF_TEXT = re.compile(r"\.\.\.|\\n..")
 """In a string as pytest shows it: it was shortened, or has several lines. It may be the content of a file."""
+_ENVIRONMENT = re.compile(r"\benviron\(\{.*\}\)")
 _COLLECTIONS = (list, tuple, set, frozenset)
 _PLAIN = {"True": "yes", "False": "no", "None": "none", "": "nothing"}
 
@@ -54,10 +55,19 @@ def assertion_message(error: BaseException) -> str:
     authored, rewritten, _ = text.partition("\nassert ")
     if rewritten and authored:
         return authored
-    comparison = _INTROSPECTION.split(text.removeprefix("assert "), maxsplit=1)[0]
-    return _PLAIN.get(comparison) or _STRING.sub(
-        lambda text: HIDDEN if _PART_OF_TEXT.search(text[0]) else text[0], comparison
-    )
+    values = asserted_values(error)
+    return _PLAIN.get(values, values)
+
+
+def asserted_values(error: BaseException) -> str:
+    """Return the expression of a failed assertion as pytest has filled it with values."""
+    return without_contents(_INTROSPECTION.split(str(error).removeprefix("assert "), maxsplit=1)[0])
+
+
+def without_contents(values: str) -> str:
+    """Return Python's notation of some values without the environment, and without what may be a file's content."""
+    values = _ENVIRONMENT.sub("os.environ", values)
+    return _STRING.sub(lambda text: HIDDEN if _PART_OF_TEXT.search(text[0]) else text[0], values)
 
 
 def _describe(value: object) -> str:

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterable
 from contextlib import ExitStack, suppress
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
+from io import StringIO
 from pathlib import Path, PurePosixPath
 from types import TracebackType
 from typing import NoReturn, TypeVar, cast
@@ -38,7 +39,7 @@ from requorum.remote.errors import LastingError
 from requorum.remote.step_local import StepLocal
 from requorum.remote.testinfra import commands_go_to
 from requorum.run.base_run import BaseRun
-from requorum.run.deferred import NEEDS_LOST_QUORUM, DeferredError
+from requorum.run.deferred import NEEDS_LOST_QUORUM, NOT_RUN, SIMULATED, DeferredError
 from requorum.run.executor import ChangeStoppedError, Executor, OrphanedError
 from requorum.run.performance.findings import with_code
 from requorum.run.roles import CONTROL_NODE
@@ -150,11 +151,22 @@ class StepContext:
     postcondition_began: bool = False
     deferred: str = ""
     """Why a precondition was deferred, if one was."""
+    is_partial: bool = False
+    """The step has an action or a postcondition that this mode does not carry out."""
+    printed: dict[str, StringIO] = field(default_factory=dict)
+    """What the step has printed, by stream."""
     rollback: Rollback | None = None
     is_site: bool = False
     """The step is site code."""
     is_read_only: bool = False
     """The step is a site's check or plain test, in which an action is a mistake."""
+
+    @property
+    def reason_to_defer(self) -> str:
+        """Why the step has not passed although nothing has failed; empty if all of it has run."""
+        if self.is_partial and not self.deferred:
+            return SIMULATED if self.run.mode == "plan" else NOT_RUN
+        return self.deferred
 
     def redact(self, text: str) -> str:
         """Return a text of this step as it may be shown and recorded. Requorum's own steps put no secret in one."""
@@ -385,7 +397,10 @@ class _Phase:
             return Failure(self.phase, effect, host, self.text, waited, next_steps, error.problems)
         if context.is_site:
             details = unique([describe_error(error), locate_error(error, context.run.inventory.steps)])
-            return Failure(self.phase, effect, host, self.text, details, advice)
+            # The text of an action, or the title of a step, is no condition.
+            is_condition = isinstance(self, (precondition, postcondition))
+            expected = self.text if is_condition else f'"{self.text}" succeeds'
+            return Failure(self.phase, effect, host, expected, details, advice)
         return Failure(self.phase, effect, host, self.text, (assertion_message(error),), advice)
 
 
@@ -461,6 +476,7 @@ class action(_Phase):  # noqa: N801 (used like a function)
             raise RuntimeError("a step has one action, and it must come before the postconditions")
         if context.is_read_only:
             raise SiteError("A check or a plain test must change nothing. An action needs @step, in runbook/.")
+        context.is_partial = not context.run.changes
         if context.run.mode in ("preconditions", "checks"):
             raise StepSkippedError(self.text)
         self._begin()
@@ -508,6 +524,7 @@ class postcondition(_Phase):  # noqa: N801 (used like a function)
     def __enter__(self) -> None:
         context = current_step()
         if context.run.mode in ("plan", "preconditions"):
+            context.is_partial = True
             raise StepSkippedError(self.text)
         self._begin()
         context.postcondition_began = True

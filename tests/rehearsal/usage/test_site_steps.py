@@ -42,7 +42,7 @@ def test_site_steps_are_listed_in_a_plan_and_run_in_a_recovery(lab3: Lab, tmp_pa
         ready = run(lab3, "--preconditions", inventory=inventory, beside=variables)
         assert_outcome(ready, exit=0, outcome="preconditions", verdict="healthy")
         tried = [step.outcome for step in read_report(ready.report.parent).steps if step.id.startswith("site:")]
-        assert tried == ["passed"] * 7  # two tests on three hosts, and the notification's precondition
+        assert sorted(tried) == ["deferred", *["passed"] * 6]  # the notification, and two tests on three hosts
         writes = broken(lab3, ["etcd-1", "etcd-2"], "destroyed")
         plan = run(lab3, "--plan", inventory=inventory, beside=variables)
         assert_outcome(plan, exit=0, outcome="plan", verdict="lost", says=["echo once >> /run/site-step", "urlopen"])
