@@ -40,7 +40,7 @@ from requorum.plugin.plans.approval import Approval, PlanWriter
 from requorum.plugin.run_hooks import hooks_of
 from requorum.plugin.scheduling import barriers
 from requorum.plugin.scheduling.runner import StepRunner, failure_of, step_id
-from requorum.plugin.screens.ending import Ending, count_preconditions, show_ending
+from requorum.plugin.screens.ending import Ending, show_ending
 from requorum.plugin.screens.names import HostNames
 from requorum.plugin.screens.next_step import Stop, with_next_step
 from requorum.plugin.screens.problems import show_problems
@@ -144,15 +144,8 @@ class Controller(StepRunner):
         run = self.run
         is_muted = options.IN_FLEET in self._config.stash and not self._is_verbose
         refusals = getattr(self._config.option, "dist", "no") != "no"
-        if self._is_verbose or run.checks_readiness:
-            return Follower(
-                run.journal,
-                (lambda text, tone: None) if is_muted else self._write,
-                self.mode,
-                refusals=refusals,
-                columns=self._screen.columns,
-                readiness=run.checks_readiness,
-            )
+        if self._is_verbose:
+            return Follower(run.journal, self._write, self.mode, refusals=refusals, columns=self._screen.columns)
         return BriefFollower(
             run.journal,
             self._write,
@@ -351,6 +344,11 @@ class Controller(StepRunner):
         ended = "failed" if end.outcome == "failed" else "finished"
         heading = f"This step {ended} on {display_name(end.host)}, and the run was interrupted."
         report.longrepr = visible(failure_block(heading, found=end.reason) if end.reason else heading)
+        if end.outcome == "passed":
+            report.outcome = "passed"
+        elif end.outcome != "failed":
+            report.outcome = "skipped"
+            report.longrepr = (report.location[0], 0, f"{end.outcome.upper()}: {end.reason}")
         return end.outcome
 
     def _withdraw_failure(self, report: pytest.TestReport) -> None:
@@ -413,8 +411,6 @@ class Controller(StepRunner):
         total = Tally()
         with suppress(JournalError):  # the outcome matters more than the lists of steps
             total = tally(self.run.journal)
-            if self.run.checks_readiness:
-                self._replace_pytests_counts(count_preconditions(self.run), is_good=self._last_record.exit == 0)
         if self._plan_summary and self._is_verbose:
             self._write(f"\n{self._plan_summary}\n")
         if self._plan and self._last_record.exit == 0:
@@ -470,11 +466,6 @@ class Controller(StepRunner):
         """The answer, without what the confirmation has listed as left unchanged."""
         listed = self._procedure.exceptions() if self.run.acts else ()
         return self._last_record.answer.removesuffix("".join(f"\n{line}" for _, line in listed))
-
-    def _replace_pytests_counts(self, counts: str, *, is_good: bool) -> None:
-        """Put these counts in pytest's last line, where each deferred step would otherwise count as passed."""
-        reporter = self._config.pluginmanager.getplugin("terminalreporter")
-        reporter.build_summary_stats_line = lambda: ([(counts, {"bold": True})], "green" if is_good else "red")
 
     def pytest_unconfigure(self) -> None:
         """Close the connections. Set the exit code of a refused run, which `session.Failed` has left at 1."""

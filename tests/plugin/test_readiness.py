@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections import Counter
+
 import pytest
 
 from requorum.audit.journal.records import StepEnded
@@ -84,7 +86,7 @@ def healthy(project: Project) -> Project:
 
 @pytest.mark.parametrize("args", [(), ("-n", "2")], ids=["one process", "workers"])
 def test_each_precondition_is_passed_or_deferred_with_its_reason(healthy: Project, args: tuple[str, ...]) -> None:
-    result = healthy.run("--preconditions", *args, verdict="healthy")
+    result = healthy.run("--preconditions", "-v", *args, verdict="healthy")
     result.assert_output(0, "READY")
     for line in (
         "passed 50 it reaches the survivor (3 hosts) note 50 It has an old clock. deferred",
@@ -99,7 +101,9 @@ def test_each_precondition_is_passed_or_deferred_with_its_reason(healthy: Projec
         "preconditions: 7 passed, 0 failed, 5 deferred, 1 skipped",
     ):
         assert line in flatten(result.output), result.output
-    assert " 7 passed, 0 failed, 5 deferred, 1 skipped in " in result.output.splitlines()[-1]
+    outcomes = Counter(end.outcome for end in healthy.records(StepEnded))
+    counts = f"{outcomes['passed']} passed, {outcomes['deferred'] + outcomes['skipped']} skipped"
+    assert result.output.splitlines()[-1].startswith(counts)
     assert "It would join" not in result.output
     assert {end.outcome for end in healthy.records(StepEnded) if "only_action" in end.step} == {"deferred"}
     assert healthy.applied == []
@@ -107,8 +111,16 @@ def test_each_precondition_is_passed_or_deferred_with_its_reason(healthy: Projec
     assert "READY FOR A RECOVERY" in page.read_text()
 
 
+def test_without_v_each_step_has_one_line_and_only_true_notes_remain(healthy: Project) -> None:
+    result = healthy.run("--preconditions", verdict="healthy")
+    result.assert_output(0, "passed 50 Pairs, on a, b, c", "deferred 51 Outage", "note It has an old clock.")
+    for hidden in ("It would join", "Assuming that", "it reaches the survivor"):
+        assert hidden not in result.flat
+    assert result.output.splitlines()[-2].strip().startswith("pytest runbook/ --plan ")
+
+
 def test_an_obstacle_between_any_two_hosts_fails_the_run(healthy: Project) -> None:
-    result = healthy.run("--preconditions", verdict="healthy", blocked="a c")
+    result = healthy.run("--preconditions", "-v", verdict="healthy", blocked="a c")
     result.assert_output(6, "It is blocked.", "Open the port.", "6 passed, 1 failed, 5 deferred")
     assert "FAILED 50 it reaches the survivor (a)" in flatten(result.output)
 

@@ -36,7 +36,7 @@ REASONS = {"test_in_phase[a]": "no permission", "test_with_pytest[a]": "no tool"
 @pytest.mark.parametrize("args", [(), ("-n", "2")], ids=["one process", "workers"])
 def test_a_skip_reaches_every_report(project: Project, args: tuple[str, ...]) -> None:
     (project.folder / "runbook" / "test_2_skips.py").write_text(STEPS)
-    project.run("--preconditions", *args).assert_output(0, "3 skipped")
+    project.run("--preconditions", *args).assert_output(0, "1 passed, 8 skipped")
     assert {end.step: end.reason for end in project.records(StepEnded) if end.outcome == "skipped"} == REASONS
     assert [end.outcome for end in project.records(PhaseEnded) if end.step == "test_in_phase[a]"] == ["skipped"]
     [directory] = (path.parent for path in project.reports.glob("small/*/summary.json"))

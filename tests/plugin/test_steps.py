@@ -337,8 +337,8 @@ def test_an_unfinished_action_leaves_an_unknown_state(project: Project, fault: s
 
 
 def test_preconditions_defers_what_an_earlier_step_establishes(project: Project) -> None:
-    result = project.run("--preconditions", at_20_b="precondition")
-    result.assert_output(0, "later    20  b: the host is ready: step 10 establishes it", "Nothing was changed")
+    result = project.run("--preconditions", "-v", at_20_b="precondition")
+    result.assert_output(0, "deferred 20  the host is ready (step 10 establishes it)", "Nothing was changed")
     assert project.applied == []
     assert {record.word for record in project.records(PhaseEnded)} == {"precondition"}
     deferred = [record for record in project.records(StepEnded) if "step 10 establishes it" in record.reason]

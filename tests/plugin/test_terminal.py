@@ -413,6 +413,7 @@ def test_ctrl_c_at_the_end_of_a_step_leaves_it_finished(project: Project, moment
     result.assert_output(2, RESUMES)
     assert [one.outcome for one in project.records(StepEnded) if one.step == "test_survivor[a]"] == ["passed"]
     assert "did not finish" not in result.flat + junit.read_text()
+    assert 'failures="0"' in junit.read_text()
     assert "FAIL" not in result.flat
 
 

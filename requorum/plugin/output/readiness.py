@@ -1,9 +1,9 @@
-"""The result of `--preconditions` on a healthy cluster: one line for each precondition, over all hosts and outages."""
+"""The result of `--preconditions`: one line for each precondition, over all hosts and assumed outages."""
 
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field
 
 from requorum.audit.journal.records import Noted, PhaseEnded, Planned, PlannedStep, Record, StepEnded, StepOutcome
@@ -44,23 +44,28 @@ class _Result:
     ended: set[str] = field(default_factory=set)
     rows: dict[str, _Row] = field(default_factory=dict)
     notes: dict[str, list[list[str]]] = field(default_factory=dict)
-    """For each host, the notes of each assumed outage."""
+    """For each host, the notes of each assumed outage, or of the real one."""
+    is_assumed: bool = False
 
     def lines(self) -> list[tuple[str, str]]:
         lines: list[tuple[str, str]] = [
             (self._line(row.outcome, f"{text}{self._detail(row)}"), row.outcome) for text, row in self.rows.items()
         ]
+        return lines + [(self._line("note", text), "") for text in self.list_notes(str)]
+
+    def list_notes(self, shorten: Callable[[str], str]) -> list[str]:
         # A note that depends on the assumed outage describes something that has not happened.
         common = {
             host: [text for text in first if all(text in other for other in rest)]
             for host, (first, *rest) in self.notes.items()
-            if self.rows
+            if self.rows or not self.is_assumed
         }
+        notes = []
         for text in unique(text for texts in common.values() for text in texts):
             hosts = [host for host, texts in common.items() if text in texts]
-            where = f"{', '.join(hosts)}: " if len(hosts) < len(self.hosts) else ""
-            lines.append((self._line("note", where + text), ""))
-        return lines
+            where = f"{shorten(', '.join(hosts))}: " if len(hosts) < len(self.hosts) else ""
+            notes.append(where + text)
+        return notes
 
     def _line(self, status: str, text: str) -> str:
         prefix = f"{status_and_number(_LABELS.get(status, status), self.hosts[0].number, 12)}  "
@@ -99,9 +104,10 @@ class Readiness:
         result = self._steps[record.step]
         if isinstance(record, Noted):
             outages = result.notes.setdefault(record.host, [])
+            result.is_assumed |= record.topic == "assumption"
             if record.topic == "assumption" or not outages:
                 outages.append([])
-            if record.topic != "assumption":
+            if record.topic not in ("assumption", "manual-task"):  # The ending lists the tasks.
                 outages[-1].append(record.text)
         elif isinstance(record, PhaseEnded):
             if record.outcome != "skipped":  # the step's end has the reason
@@ -114,6 +120,10 @@ class Readiness:
             if len(result.ended) == len(result.hosts):
                 return result.lines()
         return []
+
+    def list_notes(self, shorten: Callable[[str], str]) -> list[str]:
+        """Return the notes of all steps. `shorten` shortens the names in a list of hosts."""
+        return [text for result in self._results.values() for text in result.list_notes(shorten)]
 
     def describe_counts(self) -> str:
         """Return how many preconditions passed on all their hosts, failed on any, and were deferred."""

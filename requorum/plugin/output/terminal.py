@@ -46,10 +46,10 @@ POLL_SECONDS = 0.1
 SLOW_CHANGE_SECONDS = 1.5
 """A change that takes longer than this gets a "waiting" line."""
 
-_STATUS = {"passed": "ok", "failed": "FAILED", "interrupted": "stopped", "deferred": "later"}
+_STATUS = {"passed": "ok", "failed": "FAILED", "interrupted": "stopped"}
 """How outcomes are shown. The others are shown as they are."""
-_DRY_RUN_STATUS = {"plan": "planned", "preconditions": "ready"}
-"""These replace "ok" for a step that was only simulated or checked, so that a log does not suggest it was applied."""
+_DRY_RUN_STATUS = {("plan", "deferred"): "planned", ("preconditions", "passed"): "passed"}
+"""The exceptions, by mode and outcome."""
 SHOWN_ELSEWHERE = ("manual-task", "rolled-back", "rollback-failed", "postponed")
 """The topics of notes that appear at the end of the screen or in a failure block instead."""
 _INDENT = " " * 24
@@ -61,10 +61,11 @@ LONG_WAIT_SECONDS = 10.0
 class Follower:
     """Prints a run's journal from its first entry as it grows, in the detail of -v.
 
+    `--preconditions` gets one line for each precondition, instead of one for each step and host.
+
     Args:
         refusals: also print why the steps were refused. pytest prints that itself unless a worker found the reason.
         columns: the terminal's width. Without one, a step's result always stays on one line, for grep.
-        readiness: print one line for each precondition, instead of one for each step and host.
     """
 
     def __init__(
@@ -75,12 +76,11 @@ class Follower:
         *,
         refusals: bool = False,
         columns: int | None = None,
-        readiness: bool = False,
     ) -> None:
         self._tail, self._write, self._mode = Tail(journal.path), write, mode
         self._refusals = refusals
         self._columns = columns
-        self._readiness = Readiness() if readiness else None
+        self._readiness = Readiness() if mode == "preconditions" else None
         self._steps: dict[str, PlannedStep] = {}
         self._began: dict[str, str] = {}
         self._blocked = 0
@@ -154,7 +154,7 @@ class Follower:
         elif isinstance(record, ChangeEnded) and self._mode == "plan":
             self._print_planned_change(entry, record)
         elif isinstance(record, PhaseEnded) and record.outcome == "deferred":
-            self._print_message("later", entry, record.step, record.found)
+            self._print_message("deferred", entry, record.step, record.found)
         elif isinstance(record, StepEnded):
             self._print_result(entry, record)
 
@@ -180,7 +180,7 @@ class Follower:
         if record.outcome == "interrupted" and any(change.step == record.step for change in self._log.unresolved):
             return "UNKNOWN"
         status = _STATUS.get(record.outcome, record.outcome)
-        return _DRY_RUN_STATUS.get(self._mode, status) if record.outcome == "passed" else status
+        return _DRY_RUN_STATUS.get((self._mode, record.outcome), status)
 
     def _print_result(self, entry: Entry, record: StepEnded) -> None:
         if record.outcome == "blocked":
@@ -255,7 +255,7 @@ class BriefFollower(Follower):
         self._lists_every_step = lists_every_step
         self._show_status, self._shorten = status, shorten
         self.notes: list[str] = []
-        """The notes of a check or a plan. They are printed at its end, unless there is a failure to show."""
+        """The notes of a run that changes nothing. They are printed at its end, unless there is a failure to show."""
         self._by_title: dict[tuple[float, str], _Step] = {}
         self._by_id: dict[str, _Step] = {}
         self._waits: dict[str, _Wait] = {}
@@ -277,6 +277,8 @@ class BriefFollower(Follower):
             self._add(step, entry)
 
     def _add(self, step: _Step, entry: Entry) -> None:
+        if self._readiness is not None:
+            self._readiness.add(entry.record)
         match record := entry.record:
             case StepBegan():
                 self._running = step
@@ -294,7 +296,7 @@ class BriefFollower(Follower):
                 )
             case PhaseEnded():
                 self._waits.pop(record.step, None)
-            case Noted() if record.topic not in SHOWN_ELSEWHERE:
+            case Noted() if record.topic not in SHOWN_ELSEWHERE and self._readiness is None:
                 if self._mode == "plan" and "action" in step.phases:
                     return  # It only narrates the simulation.
                 step.notes.append((record.text, record.host))
@@ -319,10 +321,8 @@ class BriefFollower(Follower):
     def _is_listed(self, step: _Step, record: StepEnded) -> bool:
         if self._lists_every_step:
             return record.outcome != "blocked"
-        if record.outcome in ("blocked", "skipped") or self._mode in ("checks", "plan"):
+        if record.outcome in ("blocked", "skipped") or not self._is_live:
             return False
-        if self._mode == "preconditions":
-            return record.outcome != "passed" or "precondition" in step.phases
         if record.outcome == "interrupted" or record.host in step.changed or step.has_waited:
             return True
         return self._has_changes and (record.outcome != "passed" or "action" not in step.phases)
@@ -346,10 +346,10 @@ class BriefFollower(Follower):
         step.notes.clear()
 
     def _print_line(self, step: _Step, status: str, text: str, tone: str) -> None:
-        if self._mode in ("checks", "plan") and status == "note":
+        if not self._is_live and status == "note":
             self.notes.append(labelled(status, text))
             return
-        if self._mode in ("checks", "plan") and status == "waiting":
+        if not self._is_live and status == "waiting":
             self._write(labelled(status, text), tone)
             return
         clock = f"{step.last[11:19]}Z".ljust(LABEL_WIDTH) if self._is_live else ""
@@ -373,6 +373,8 @@ class BriefFollower(Follower):
         self._show_status("")
         for step in self._by_title.values():  # an interrupted step may not have ended on every host
             self._print_step(step)
+        if self._readiness is not None:
+            self.notes = [labelled("note", text) for text in self._readiness.list_notes(self._shorten)]
         if self._lists_every_step:
             super()._finish()
 

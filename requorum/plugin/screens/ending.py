@@ -122,10 +122,11 @@ def _describe_details(ending: Ending) -> list[str]:
         skipped = [(step, reason) for step, reason in ending.total.skipped if reason != NO_CERTIFICATES]
         if not ended.awaits:
             lines += _describe_skipped(skipped)
-    if run.checks_readiness:
-        lines.append(labelled("total", f"preconditions: {count_preconditions(run)}"))
     if run.diagnosis is None:
         return lines
+    if run.checks_readiness or (run.mode == "preconditions" and run.acts):
+        counts = Readiness(entry.record for entry in run.journal.entries()).describe_counts()
+        lines.append(labelled("total", f"preconditions: {counts}"))
     if ending.is_verbose:
         lines += _describe_totals(ending)
     shows_no_plan = run.mode != "checks" and not run.acts
@@ -161,11 +162,6 @@ def _describe_totals(ending: Ending) -> list[str]:
     if ending.ended.exit == DONE and ending.run.mode == "plan" and ending.run.acts:
         return [labelled("total", ending.answer.replace(f"\n{UNCHANGED}", ""))]
     return []
-
-
-def count_preconditions(run: BaseRun) -> str:
-    """Return the counts of a healthy cluster's preconditions. Raises JournalError."""
-    return Readiness(entry.record for entry in run.journal.entries()).describe_counts()
 
 
 def _label(step: PlannedStep) -> str:

@@ -90,6 +90,10 @@ def describe_precautions(run: BaseRun, causes: Causes) -> list[str]:
 
 def _follow_success(run: BaseRun, ended: Ended) -> NextStep:
     terms = cluster_of(run).procedures.leading.terms
+    if run.mode == "preconditions" and run.acts:
+        return NextStep("To see the plan and confirm it, run:", invocation.command("recovery"))
+    if run.checks_readiness or (run.mode == "preconditions" and not ended.by_hand):
+        return NextStep("If the cluster fails, start with:", invocation.plain("plan"))
     if run.mode in ("plan", "preconditions"):
         if run.acts:
             return NextStep("To carry this out, run:", invocation.command("recovery"))

@@ -34,7 +34,7 @@ def evaluated(lab: Lab, *arguments: str, inventory: Path | None = None) -> Done:
     lines = Counter(re.findall(r"^(passed|FAILED|deferred) +[\d.]+  ", done.output, re.MULTILINE))
     counts = f"{lines['passed']} passed, {lines['FAILED']} failed, {lines['deferred']} deferred"
     assert f"preconditions: {counts}" in done.flat, done.output
-    assert f" {counts} in " in done.output.splitlines()[-1], done.output
+    assert f"{done.summary['steps']['passed']} passed, " in done.output.splitlines()[-1], done.output  # type: ignore[index]
     return done
 
 
