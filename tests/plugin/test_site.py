@@ -154,6 +154,7 @@ def test_equal_names_in_two_directories_stay_apart(sites: Sites, args: tuple[str
 import helpers
 from ..helpers import NAME
 
+@step(10.5)
 def test_look(own):
     import helpers as late
     assert late is helpers
@@ -190,6 +191,7 @@ def test_after(): pass
 def test_only_in_an_abort(): pass
 
 @pytest.mark.skipif(True, reason="not today")
+@step(10.5)
 def test_gate(): pass
 """)  # fmt: skip
     sites.project.run().assert_output(0, "RECOVERED")
@@ -219,23 +221,23 @@ MISTAKES = {
     "verdict": ("@step(21, when='rainy')\ndef test_x(): pass", "when='rainy' is not valid"),
     "unnamed": ("@step(21)\ndef notify(): pass", "notify would never run"),
     "redefined": ("def test_x(): pass\ndef test_x(): pass", "test_x is defined 2 times"),
-    "async": ("async def test_x(): pass", "without async or yield"),
+    "async": ("@step(21)\nasync def test_x(): pass", "without async or yield"),
     "host": ("@pytest.fixture\ndef host(): pass", "It defines a `host` fixture"),
 }
 
 
-def test_mistakes_are_listed_before_the_survey(sites: Sites) -> None:
+def test_mistakes_are_listed_before_the_confirmation(sites: Sites) -> None:
     files = [sites.write(f"site/runbook/test_{name}.py", source) for name, (source, _) in MISTAKES.items()]
     sites.write("site/runbook/notify.py", "@step(21)\ndef test_x(): pass")
     messages = [message for _, message in MISTAKES.values()]
-    sites.project.run().assert_output(4, "Nothing was changed", "must start with test_", *messages, *map(str, files))
-    assert not sites.project.reports.exists()
+    sites.project.run().assert_output(6, "Nothing was changed", "must start with test_", *messages, *map(str, files))
+    assert sites.project.records(Confirmed) == []
 
 
 @both
 def test_mistakes_found_by_pytest_stop_the_run_before_its_first_step(sites: Sites, args: tuple[str, ...]) -> None:
     sites.write("site/runbook/test_a.py", "@step(35)\ndef test_x(hots): pass")
-    sites.write("site/runbook/test_b.py", "@pytest.mark.parametrize('a', [1])\ndef test_x(): pass")
+    sites.write("site/runbook/test_b.py", "@pytest.mark.parametrize('a', [1])\n@step(36)\ndef test_x(): pass")
     result = sites.project.run(*args)
     assert result.exit in (4, 6)
     result.assert_output(result.exit, "test_a.py:3", "There is no fixture named 'hots'.", "uses no argument 'a'")

@@ -135,7 +135,7 @@ class Readiness:
 
 
 def _is_explained(end: StepEnded, result: _Result) -> bool:
-    """Return whether the rows of a step's preconditions show how it ended on a host. A plain test has no such rows."""
+    """Return whether the rows of a step's preconditions show how it ended on a host."""
     if end.outcome == "blocked" or end.reason in (NO_PRECONDITIONS, NOT_RUN):
         return True
     rows = [text for text, row in result.rows.items() if row.outcomes.get(end.host) == end.outcome]

@@ -37,7 +37,7 @@ from requorum.plugin.scheduling.concurrent import ConcurrentHosts
 from requorum.plugin.scheduling.ordering import Place
 from requorum.plugin.site.collection import NOWHERE, ORDER, PARAMETERS, SiteCollection
 from requorum.plugin.site.errors import describe_error, locate_error, redact_site_text
-from requorum.plugin.site.nodes import is_plain_test, site_of, site_step_id
+from requorum.plugin.site.nodes import site_of, site_step_id
 from requorum.plugin.steps.assertions import describe_mismatch
 from requorum.plugin.steps.definition import ATTRIBUTE, Step
 from requorum.plugin.steps.failure import Effect, Failure, StepFailedError, failure_block
@@ -252,7 +252,7 @@ class StepRunner:
     def _context_of(self, item: pytest.Function) -> StepContext:
         context = StepContext(self.run, step_id(item.nodeid), host_of(item), step_of(item).destructive)
         context.is_site = site_of(item) is not None
-        context.is_read_only = context.is_site and (self.mode == "checks" or is_plain_test(item))
+        context.is_read_only = context.is_site and self.mode == "checks"
         return context
 
     def _run_together(self, group: list[pytest.Function]) -> None:
@@ -312,6 +312,9 @@ class StepRunner:
             raise
         except StepFailedError as error:
             failure = error.failure
+            if excuse := self._excuse_in_plan(pyfuncitem, failure.expected, failure.found):
+                self._record_end(nodeid, "skipped", excuse)
+                pytest.skip(excuse)
             with suppress(JournalError):  # the failure still reaches the terminal
                 reason = f"{failure.effect}: expected {failure.expected}; found {failure.found}"
                 self._record_end(nodeid, "failed", reason)
@@ -330,6 +333,12 @@ class StepRunner:
         finally:
             set_current_step(None)
             record_prints(context)
+
+    def _excuse_in_plan(self, item: pytest.Item, expected: str, found: str) -> str:
+        """Return why a plan goes on after a site step with `blocks=False` has failed; empty for any other failure."""
+        if self.mode != "plan" or site_of(item) is None or step_of(item).blocks:
+            return ""
+        return f"This step would fail, and the recovery would go on.\nExpected: {expected}.\nFound: {found}"
 
     def _skip_if_postponed(self, step: Step, context: StepContext, failure: Failure) -> None:
         """End a failed step as skipped if the run can do without its work. A site's step may guard anything."""
@@ -358,6 +367,13 @@ class StepRunner:
             vars(report).pop("wasxfail", None)
         if site_of(item):
             _redact_report(report)
+        if site_of(item) and error and call.when != "call" and not isinstance(error, pytest.skip.Exception):
+            excuse = self._excuse_in_plan(item, f"the {call.when} of its fixtures succeeds", describe_error(error))
+            if excuse:
+                report.outcome = "skipped"
+                report.longrepr = (str(item.path), 0, excuse)
+                self._record_end(item.nodeid, "skipped", excuse)
+                return report
         if call.when == "setup" and isinstance(error, pytest.skip.Exception) and self._may_be_left_out(item):
             self._record_end(item.nodeid, "skipped", _skip_reason(error))
         if site_of(item) and error and not isinstance(error, pytest.skip.Exception):

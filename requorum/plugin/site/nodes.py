@@ -16,7 +16,6 @@ import pytest
 
 from requorum.audit.journal.file import SITE_PREFIX
 from requorum.plugin.site import fixtures
-from requorum.plugin.site.placement import is_plain
 
 if TYPE_CHECKING:
     from _pytest.nodes import Node
@@ -85,7 +84,3 @@ def key_of(function: pytest.Function) -> tuple[Path, str]:
 def site_step_of(function: pytest.Function) -> Step | None:
     site = site_of(function)
     return site.steps.get(key_of(function)) if site else None
-
-
-def is_plain_test(function: pytest.Function) -> bool:
-    return site_of(function) is not None and is_plain(function.obj)

@@ -159,7 +159,7 @@ class StepContext:
     is_site: bool = False
     """The step is site code."""
     is_read_only: bool = False
-    """The step is a site's check or plain test, in which an action is a mistake."""
+    """The step is a site's check, in which an action is a mistake."""
 
     @property
     def reason_to_defer(self) -> str:
@@ -475,7 +475,7 @@ class action(_Phase):  # noqa: N801 (used like a function)
         if context.action_began or context.postcondition_began:
             raise RuntimeError("a step has one action, and it must come before the postconditions")
         if context.is_read_only:
-            raise SiteError("A check or a plain test must change nothing. An action needs @step, in runbook/.")
+            raise SiteError("A check must change nothing. An action needs @step, in runbook/.")
         context.is_partial = not context.run.changes
         if context.run.mode in ("preconditions", "checks"):
             raise StepSkippedError(self.text)

@@ -16,8 +16,10 @@ STEPS = """
 from requorum.api import Role, action, postcondition, precondition, step
 
 
+@step(10.5)
 def test_gate(host):
-    assert host.file("/etc/etcd/etcd.conf").exists
+    with precondition("etcd is configured"):
+        assert host.file("/etc/etcd/etcd.conf").exists
 
 
 @step(41.45, "Count the runs", on=Role.SURVIVOR)
