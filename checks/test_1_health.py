@@ -49,6 +49,13 @@ def test_reached(host: Host, cluster: Cluster) -> None:
     note_each(check_not_declared_lost(facts, cluster.diagnosis.members, lost=lost))
 
 
+@step(10.5, "The host of a group is reachable", on=Role.GROUP_HOSTS, when=ALWAYS, parallel=True)
+def test_group_host_reached(host: Host) -> None:
+    """A site step fails on a host that it cannot reach. That does not stop a recovery."""
+    with precondition("Requorum can log in to the host"):
+        host.check_output("true")
+
+
 @step(11, "The verdict is healthy", on=Role.CONTROL_NODE, when=ALWAYS)
 def test_healthy(cluster: Cluster) -> None:
     """Every member serves a linearizable read, and no recovery has steps pending."""

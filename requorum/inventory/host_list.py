@@ -13,12 +13,12 @@ from requorum.inventory.problem import quoted
 from requorum.inventory.value import Value
 
 MAX_HOSTS = 1000
-"""The limit on the hosts of one inventory: etcd hosts, masters and nodes together."""
+"""The limit on the hosts of one inventory: etcd hosts, masters, nodes and the hosts of groups together."""
 HOSTS_FIX = "write each host as `name: {address: …}` below `hosts:`, indented"
 
 _ALIASES = {"ansible_host": "address", "ansible_ssh_host": "address"}
 _NAME_ALIASES = {"host": "name", "hostname": "name"}
-_SECTIONS = ("etcd", "masters", "nodes", "backup")
+_SECTIONS = ("etcd", "masters", "nodes", "groups", "backup")
 """Keywords that are also plausible host names."""
 _STATES = ("lost", "dead", "down", "gone")
 

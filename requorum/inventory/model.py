@@ -78,7 +78,7 @@ class EtcdHost:
 
 @dataclass(frozen=True, slots=True)
 class PlainHost:
-    """A master or a node. A master that is also an etcd host has that host's address and SSH settings."""
+    """A master, a node or a host of a group. A master that is also an etcd host has that host's address and SSH settings."""
 
     name: str
     address: str
@@ -176,6 +176,10 @@ class Inventory:
     """The hosts that are inspected only for Flannel."""
     steps: tuple[Path, ...] = ()
     """The absolute directories with the site's own `runbook/` and `checks/`, in file order."""
+    groups: Mapping[str, tuple[str, ...]] = field(default_factory=dict, hash=False, kw_only=True)
+    """The names of each group's hosts, which may also be etcd hosts or client-only hosts."""
+    group_hosts: tuple[PlainHost, ...] = field(default=(), kw_only=True)
+    """The hosts that are only in groups. They are never surveyed, locked or marked."""
     source: bytes = field(default=b"", repr=False, compare=False)
     """The file's bytes as they were loaded."""
     warnings: tuple[str, ...] = field(default=(), compare=False)
@@ -209,8 +213,17 @@ class Inventory:
 
     @property
     def all_names(self) -> tuple[str, ...]:
-        """The names of all hosts: the etcd hosts, then the client-only hosts."""
+        """The names of all surveyed hosts: the etcd hosts, then the client-only hosts."""
         return (*self.host_names, *self.client_host_names)
+
+    @property
+    def group_host_names(self) -> tuple[str, ...]:
+        return tuple(host.name for host in self.group_hosts)
+
+    @property
+    def step_host_names(self) -> tuple[str, ...]:
+        """The names of all hosts on which a step can run, in the order in which it does."""
+        return (*self.all_names, *self.group_host_names)
 
     @property
     def host_names(self) -> tuple[str, ...]:
@@ -223,6 +236,9 @@ class Inventory:
 
     def field_of(self, host: Host) -> str:
         """Return where a host is declared, such as `etcd.hosts[etcd-0]`."""
+        if host in self.group_hosts:
+            group = next(group for group, names in self.groups.items() if host.name in names)
+            return f"groups.{group}[{host.name}]"
         section = "masters" if host.name in self.master_names else "nodes"
         return f"{'etcd' if isinstance(host, EtcdHost) else section}.hosts[{host.name}]"
 

@@ -7,7 +7,7 @@ import posixpath
 import re
 from dataclasses import dataclass, replace
 from pathlib import Path, PurePosixPath
-from typing import Literal, TypeVar, get_args
+from typing import Literal, NamedTuple, TypeVar, get_args
 
 import yaml
 
@@ -44,6 +44,8 @@ from requorum.inventory.value import Value
 _RUNTIMES: tuple[Runtime, ...] = get_args(Runtime)
 _CERTIFICATE_POLICIES: tuple[CertificatePolicy, ...] = get_args(CertificatePolicy)
 _CLUSTER = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,62}")
+_GROUP = re.compile(r"[A-Za-z0-9_-]{1,63}")
+_GROUPS_FIX = "write each group as `app: [app-1.example.com, app-2.example.com]` below `groups:`, indented"
 _VOLATILE_DIRS = ("/dev", "/proc", "/run", "/sys", "/tmp", "/var/lock", "/var/run")
 """Directories that a reboot empties. /var/lock and /var/run are links into /run."""
 _CONFIG_DIR = "/etc/etcd"
@@ -62,7 +64,7 @@ _OTHER_TYPES = (".socket", ".timer", ".target", ".scope", ".slice", ".mount", ".
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class _Declared(EtcdHost):
-    """A host as declared in `etcd`, `masters` or `nodes`."""
+    """A host as declared in `etcd`, `masters`, `nodes` or `groups`."""
 
     value: Value
     given: frozenset[str]
@@ -70,6 +72,11 @@ class _Declared(EtcdHost):
 
     def as_plain(self) -> PlainHost:
         return PlainHost(self.name, self.address, self.ssh, line=self.line, is_local=self.is_local)
+
+
+class _Groups(NamedTuple):
+    names: dict[str, tuple[str, ...]]
+    hosts: tuple[PlainHost, ...]
 
 
 def read_inventory(path: Path, sha256: str, root: yaml.Node) -> Inventory:
@@ -87,6 +94,7 @@ def read_inventory(path: Path, sha256: str, root: yaml.Node) -> Inventory:
     backup = read_backup_section(fields.get("backup"), base_dir)
     confirm = boolean_field(fields, "confirm", default=True)
     steps = read_steps(fields.get("steps"), base_dir)
+    groups = _groups(fields.get("groups"), (*(etcd.hosts if etcd else ()), *masters, *nodes), login, base_dir)
     error = problems.error()
     if error is not None:
         raise error
@@ -94,7 +102,8 @@ def read_inventory(path: Path, sha256: str, root: yaml.Node) -> Inventory:
         raise RuntimeError(f"{path}: a field was dropped without a reported problem; this is a bug in Requorum")
     warnings = tuple(problems.warnings)
     kind = K3sInventory if etcd.runtime in ("k3s", "rke2") else Inventory
-    return kind(path, sha256, cluster, etcd, masters, ansible, backup, confirm, nodes, steps, warnings=warnings)
+    inventory = kind(path, sha256, cluster, etcd, masters, ansible, backup, confirm, nodes, steps, warnings=warnings)
+    return replace(inventory, groups=groups.names, group_hosts=groups.hosts)
 
 
 def required_field(parent: Value, fields: dict[str, Value], name: str, fix: str) -> Value | None:
@@ -331,19 +340,53 @@ def _masters(value: Value | None, etcd: Etcd | None, login: Ssh, base_dir: Path)
         if member.name in masters:
             twice = f"{quoted(host.name)} a second time; the first is in line {masters[member.name].line}"
             host.value.reject("each master once", "keep one of them", twice)
-        if "address" in host.given and canonical_address(host.address) != canonical_address(member.address):
-            fix = "correct one of them, or write {} to use the address in etcd.hosts"
-            host.value.reject(f"{quoted(member.address)}, as in line {member.line}", fix, quoted(host.address))
-        if "connection" in host.given and host.is_local != member.is_local:
-            fix = f"move `connection` to line {member.line}, and write {{}} here"
-            host.value.reject("the connection that this host has in etcd.hosts", fix, "another one")
-        if "ssh" in host.given and host.ssh != member.ssh:
-            fix = f"move the SSH settings to line {member.line}, and write {{}} here"
-            host.value.reject("the SSH settings that this host has in etcd.hosts", fix, "separate SSH settings")
+        _check_same_host(host, member, "etcd.hosts")
         masters[member.name] = PlainHost(
             member.name, member.address, member.ssh, line=host.line, is_local=member.is_local
         )
     return tuple(masters.values())
+
+
+def _check_same_host(host: _Declared, first: Host, where: str) -> None:
+    """Reject a further entry of a host that contradicts the first one, which is in the section `where`."""
+    if "address" in host.given and canonical_address(host.address) != canonical_address(first.address):
+        fix = f"correct one of them, or write {{}} to use the address in {where}"
+        host.value.reject(f"{quoted(first.address)}, as in line {first.line}", fix, quoted(host.address))
+    if "connection" in host.given and host.is_local != first.is_local:
+        fix = f"move `connection` to line {first.line}, and write {{}} here"
+        host.value.reject(f"the connection that this host has in {where}", fix, "another one")
+    if "ssh" in host.given and host.ssh != first.ssh:
+        fix = f"move the SSH settings to line {first.line}, and write {{}} here"
+        host.value.reject(f"the SSH settings that this host has in {where}", fix, "separate SSH settings")
+
+
+def _groups(value: Value | None, earlier: tuple[Host, ...], login: Ssh, base_dir: Path) -> _Groups:
+    """Read `groups:`. A host that is listed earlier keeps its address and SSH settings."""
+    if value is None or value.is_empty:
+        return _Groups({}, ())
+    if not value.is_mapping:
+        value.reject("a mapping from names to lists of hosts", _GROUPS_FIX)
+        return _Groups({}, ())
+    known = {host.name.lower(): host for host in earlier}
+    added: list[_Declared] = []
+    groups = {}
+    for group, listed in value.entries().items():
+        if not _GROUP.fullmatch(group):
+            listed.reject_key(group, "a name of ASCII letters, digits, '_' and '-'", _GROUPS_FIX, quoted(group))
+        if listed.is_mapping and list(listed.entries()) == ["hosts"]:  # as in the other sections, and in Ansible
+            listed = listed.entries()["hosts"]
+        names = []
+        for host in _hosts(listed, CLIENT_FIELDS, login, base_dir):
+            first = known.setdefault(host.name.lower(), host)
+            if first is host:
+                added.append(host)
+            else:
+                _check_same_host(host, first, "its first entry")
+            names.append(first.name)
+        groups[group] = tuple(dict.fromkeys(names))
+        require_within_limit(listed, len(known))
+    _check_distinct(tuple(added), earlier)
+    return _Groups(groups, tuple(host.as_plain() for host in added))
 
 
 def _nodes(

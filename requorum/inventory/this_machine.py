@@ -66,6 +66,6 @@ def find_misplaced(inventory: Inventory) -> tuple[InventoryProblem, ...]:
     """Return a problem if the inventory's local host is another machine."""
     return tuple(
         InventoryProblem(inventory.path, host.line, f"{inventory.field_of(host)}.connection", *mismatch)
-        for host in (*inventory.etcd.hosts, *inventory.client_hosts)
+        for host in (*inventory.etcd.hosts, *inventory.client_hosts, *inventory.group_hosts)
         if (mismatch := describe_mismatch(host))
     )

@@ -27,6 +27,7 @@ from requorum.plugin.scheduling.runner import StepRunner
 from requorum.plugin.scheduling.scheduler import Gate
 from requorum.plugin.site.allure import AllureRecorder
 from requorum.plugin.site.collection import SiteCollection
+from requorum.plugin.site.groups import add_groups
 from requorum.plugin.site.skipping import check_skipped, find_problems
 from requorum.plugin.state import RUN
 from requorum.run.lock import share_lock
@@ -43,7 +44,7 @@ def start_controller(config: pytest.Config, mode: Mode, request: Request, invent
     invocation.remember(request)
     plan_approval.load(config, request.plan_file, inventory)
     # In a plan, each step sees the simulated effects of the earlier ones, so they must share one process.
-    options.bound_workers(config, 1 if mode == "plan" else len(inventory.all_names) or _USUAL_MEMBERS)
+    options.bound_workers(config, 1 if mode == "plan" else len(inventory.step_host_names) or _USUAL_MEMBERS)
     sites = _load_sites(config, mode, inventory)
     if mode != "checks":
         check_skipped(request.decisions.skip_step, sites)
@@ -88,7 +89,10 @@ def start_simulation(config: pytest.Config) -> None:
 def _load_sites(config: pytest.Config, mode: Mode, inventory: Inventory) -> SiteCollection | None:
     """Import the site's steps, if the inventory has any."""
     roles = implementation_for(inventory).site_roles
-    if not inventory.steps or roles is None:  # `create_run` refuses site steps where they cannot run.
+    if roles is None:  # `create_run` refuses site steps where they cannot run.
+        return None
+    roles = add_groups(roles, inventory)
+    if not inventory.steps:
         return None
     sites = SiteCollection(config, mode, inventory, roles)
     sites.register_hooks(config)

@@ -115,6 +115,7 @@ class Remote:
         owner: str = "",
         dialler: Dialler | None = None,
         repeats_commands: bool = True,
+        locks_changes: bool = True,
     ) -> None:
         """Create the client without connecting.
 
@@ -122,6 +123,7 @@ class Remote:
         `owner` is this run's token in the host lock: changes are refused while another run has the lock.
         With a `dialler`, a command does not wait out the timeout of a host that has never responded.
         Without `repeats_commands`, no command is sent again after its connection has dropped.
+        Without `locks_changes`, a change ignores the host lock, which only root can take.
         """
         self.host = host
         self.name = host.name
@@ -136,6 +138,7 @@ class Remote:
         self._connect_seconds = connect_seconds
         self._dialler = dialler
         self._repeats_commands = repeats_commands
+        self._locks_changes = locks_changes
         self._on_command = on_command
         self._lock = threading.Lock()
         self._sessions = threading.BoundedSemaphore(COMMANDS)
@@ -585,7 +588,7 @@ class Remote:
             sudo=sudo.is_used,
             ask=sudo.may_ask,
             stdin=data,
-            locked=call.change,
+            locked=call.change and self._locks_changes,
             owner=self._owner,
             streams=call.file is not None,
             route=call.route,

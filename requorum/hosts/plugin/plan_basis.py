@@ -25,7 +25,7 @@ def basis_of(run: Run, site_files: dict[str, str]) -> Basis:
         verdict=diagnosis.verdict.value,
         survivor=procedure.survivor,
         data_loss=diagnosis.possible_loss.stable_lines,
-        roles={name: _roles_of(name, run) for name in run.inventory.all_names},
+        roles={name: _roles_of(name, run) for name in run.inventory.step_host_names},
         cluster_id=_cluster_id(survivor) if survivor else "",
         members=list(member_lines(survivor)) if survivor else [],
         removals=sorted(member.hex_id for member in diagnosis.removals),
@@ -48,6 +48,7 @@ def _roles_of(name: str, run: Run) -> list[str]:
         "stays out": diagnosis.missing,
         "client only": run.client_hosts,
         "unreachable": run.all_hosts.keys() - run.all_reached.keys(),
+        **{f"group {group}": names for group, names in run.inventory.groups.items()},
     }
     return [role for role, names in hosts.items() if name in names]
 

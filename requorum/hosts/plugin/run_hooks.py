@@ -14,7 +14,7 @@ from requorum.audit.journal.file import JournalError
 from requorum.hosts.diagnosis.verdict.result import HostDiagnosis
 from requorum.hosts.facts.without_member import NO_MEMBER, HostWithoutMember, hosts_without_member
 from requorum.hosts.plugin import early_steps as early
-from requorum.hosts.plugin import outcome, postponing, steps, survey
+from requorum.hosts.plugin import groups, outcome, postponing, steps, survey
 from requorum.hosts.plugin.readiness import ReadinessRunner
 from requorum.hosts.procedures.registry import Procedures
 from requorum.hosts.recovery import locks, waits
@@ -58,6 +58,8 @@ class HostRunHooks(RunHooks):
 
     def prepare_step(self, step: Step, host: str) -> str:
         add_learned_joiners(self._run, step)
+        if host in self._run.inventory.group_host_names and not step.name:
+            groups.log_in(self._run, step, host)
         if host in find_late_hosts(self._run, step):
             return postponing.LEFT_OUT
         return postponing.find_reason_to_skip(self._run, step, host)

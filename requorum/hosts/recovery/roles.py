@@ -54,11 +54,13 @@ class Role(str, Enum):
 
     # Hosts as the survey found them
     INVENTORY = "inventory"
-    """Every host in the inventory, reachable or not."""
+    """Every etcd host and client-only host, reachable or not."""
     REACHED = "reached"
     """The etcd hosts that the survey reached."""
     CLIENT_HOSTS = "client hosts"
     """The reachable hosts that use etcd but do not run it."""
+    GROUP_HOSTS = "group hosts"
+    """The hosts that are listed only under `groups:`, reachable or not."""
     MEMBERS = "members"
     """The hosts that the diagnosis counts as current members."""
     STALE_MEMBERS = "stale members"
@@ -190,7 +192,7 @@ class Roles:
         chosen = role.select(self) if isinstance(role, LocalRole) else self._by_role.get(role)
         if chosen is None:
             raise ValueError(f"expected a role ({', '.join(Role)}), found {role!r}")
-        return tuple(name for name in (CONTROL_NODE, *self.inventory.all_names) if name in chosen)
+        return tuple(name for name in (CONTROL_NODE, *self.inventory.step_host_names) if name in chosen)
 
     @property
     def rollback_plan(self) -> HostRollbackPlan:
@@ -216,12 +218,14 @@ class Roles:
             name for name, facts in reached.items() if facts.move and (facts.move.settings or facts.move.certificates)
         }
         return {
+            **{group: set(names) for group, names in self.inventory.groups.items()},
             Role.CONTROL_NODE: {CONTROL_NODE},
             Role.ANSIBLE: {CONTROL_NODE} if self.inventory.ansible_inventory else set(),
             Role.ANY_UNREACHABLE: {CONTROL_NODE} if set(self.inventory.host_names) - set(reached) else set(),
             Role.INVENTORY: set(self.inventory.all_names),
             Role.REACHED: set(reached),
             Role.CLIENT_HOSTS: set(self.all_reached) & set(self.inventory.client_host_names),
+            Role.GROUP_HOSTS: set(self.inventory.group_host_names),
             Role.MEMBERS: set(diagnosis.members),
             Role.STALE_MEMBERS: set(diagnosis.stale_members),
             Role.SURVIVOR: survivor,

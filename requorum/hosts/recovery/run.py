@@ -54,6 +54,9 @@ from requorum.run.verdict import Verdict
 
 T = TypeVar("T")
 
+GROUP_CONNECT_SECONDS = 5.0
+"""The wait for a host that is only in a group. It is short, because etcd may be down meanwhile."""
+
 
 @dataclass(frozen=True)
 class Login:
@@ -90,6 +93,10 @@ class Run(BaseRun):
             h.name: Remote(h, on_command=self._record_command, owner=self.token, dialler=self.diallers.get(h.name))
             for h in hosts
         }
+        for host in self.inventory.group_hosts:
+            self.remotes[host.name] = Remote(
+                host, connect_seconds=GROUP_CONNECT_SECONDS, on_command=self._record_command, locks_changes=False
+            )
         for name, facts in self.reached.items():
             self.remotes[name].variables = facts.variables
         members = {name: self.remotes[name] for name in self.inventory.host_names}

@@ -152,7 +152,9 @@ class Approval:
             changes = simulated_changes(simulate(self._config, run), placeholders_of(run))
         except SimulationError as error:
             return [*differences, "The simulation of the recovery fails now.", *str(error).splitlines()]
-        changed = plan_differences.in_changes(plan.changes, changes)
+        # The simulation leaves out the hosts of groups. Their roles and the site's files bind what runs there.
+        planned = [change for change in plan.changes if change.host not in run.inventory.group_host_names]
+        changed = plan_differences.in_changes(planned, changes)
         if changed and plan.requorum != __version__:
             changed.append(f"The plan was made by Requorum {plan.requorum}. This is {__version__}.")
         return [*differences, *changed]

@@ -11,6 +11,7 @@ import pickle
 import subprocess
 import sys
 import tempfile
+from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -19,6 +20,7 @@ import pytest
 from requorum.audit.journal.file import Journal
 from requorum.audit.journal.records import Noted, Planned, Record, StepEnded
 from requorum.audit.report.terms import display_name
+from requorum.inventory import Inventory
 from requorum.plugin import passwords
 from requorum.plugin.output.pytest_output import uncaptured
 
@@ -38,6 +40,7 @@ def simulate(config: pytest.Config, run: BaseRun) -> list[Record]:
     """Return the journal of a simulation of this run. Raises SimulationError."""
     simulated = copy.copy(run)
     simulated.mode = "plan"
+    simulated.inventory = _without_group_hosts(run.inventory)
     code = _CHILD.format(path=sys.path, arguments=[str(word) for word in config.invocation_params.args])
     try:
         with tempfile.TemporaryDirectory(prefix="requorum-") as directory:
@@ -63,6 +66,13 @@ def simulate(config: pytest.Config, run: BaseRun) -> list[Record]:
         last_lines = output.decode(errors="replace").strip().splitlines()[-5:]
         raise SimulationError("\n".join(_failures(records) or [f"It exited with {child.returncode}.", *last_lines]))
     return records
+
+
+def _without_group_hosts(inventory: Inventory) -> Inventory:
+    """Leave out the hosts that are only in groups. A recovery must not wait for them, or depend on what they answer."""
+    surveyed = set(inventory.all_names)
+    groups = {group: tuple(name for name in names if name in surveyed) for group, names in inventory.groups.items()}
+    return replace(inventory, groups=groups, group_hosts=())
 
 
 def _failures(records: list[Record]) -> list[str]:

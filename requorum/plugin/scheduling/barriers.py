@@ -32,6 +32,12 @@ INTERRUPTED = "INTERRUPTED: "
 
 Status = Literal["", "blocked", "interrupted"]
 _STATUS = "requorum_status"
+_CONTINUES = "requorum_continues"
+
+
+def let_continue(report: pytest.TestReport) -> None:
+    """Keep the failure in this report from blocking the later steps."""
+    setattr(report, _CONTINUES, True)
 
 
 def status_of(report: pytest.TestReport) -> tuple[Status, str]:
@@ -174,7 +180,7 @@ class Barriers:
             self._ended.add(index)
         if report.failed or (report.skipped and hasattr(report, "wasxfail")):
             self._failures += 1
-            if self._block_on_failure and self._plan[index].place.blocks:
+            if self._block_on_failure and self._plan[index].place.blocks and not hasattr(report, _CONTINUES):
                 self.block(f"{self._plan[index].step} failed on {self._plan[index].place.host}")
 
     @pytest.hookimpl(wrapper=True, tryfirst=True)

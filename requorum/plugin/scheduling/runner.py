@@ -35,6 +35,7 @@ from requorum.plugin.scheduling import barriers, selection
 from requorum.plugin.scheduling.barriers import interrupted_by
 from requorum.plugin.scheduling.concurrent import ConcurrentHosts
 from requorum.plugin.scheduling.ordering import Place
+from requorum.plugin.site import groups
 from requorum.plugin.site.collection import NOWHERE, ORDER, PARAMETERS, SiteCollection
 from requorum.plugin.site.errors import describe_error, locate_error, redact_site_text
 from requorum.plugin.site.nodes import site_of, site_step_id
@@ -190,7 +191,7 @@ class StepRunner:
 
     def place_of(self, item: pytest.Item) -> Place:
         step, host = step_of(item), host_of(item)
-        order = (CONTROL_NODE, *self.run.inventory.all_names)
+        order = (CONTROL_NODE, *self.run.inventory.step_host_names)
         later = self.cluster.is_later(step, host)
         return Place(step.number, host, order.index(host), step.parallel, step.blocks, later, item.stash.get(ORDER, 0))
 
@@ -389,6 +390,8 @@ class StepRunner:
         if isinstance(error, StepFailedError):
             block = error.failure.block(changed)
             setattr(report, _FAILURE, pickle.dumps((error.failure, changed)))
+            if groups.UNREACHABLE in error.failure.codes:
+                barriers.let_continue(report)
         elif isinstance(error, RemoteError):
             heading = f"The step failed on {error.host}."
             block = failure_block(
@@ -412,7 +415,15 @@ class StepRunner:
             self._record_end(item.nodeid, "failed", "\n".join([f"{effect}: expected {expected}; found:", *details]))
         phase: Phase = "precondition" if when == "setup" else "postcondition"
         shown_host = CONTROL_NODE_LABEL if host == CONTROL_NODE else host
-        return Failure(phase, effect, shown_host, expected, details, (FIX_AND_RERUN,))
+        return Failure(
+            phase,
+            effect,
+            shown_host,
+            expected,
+            details,
+            (FIX_AND_RERUN,),
+            groups.find_unreachable(error, self.run.inventory),
+        )
 
     def _may_be_left_out(self, item: pytest.Item) -> bool:
         """Return whether a mark, a fixture or a plugin may skip the item. A recovery must start each of its own steps."""

@@ -110,7 +110,12 @@ def _role(given: str, roles: Mapping[str, str]) -> str:
     for role in roles.values():
         if role == given:
             return role
-    raise SiteError(f"on={given!r} is not a role. The roles are: {', '.join(roles)}.")
+    groups = [name for name, role in roles.items() if name == role]
+    raise SiteError(
+        f"on={given!r} is not a role, and not a group of the inventory.\n"
+        f"The groups are: {', '.join(groups) or 'none'}.\n"
+        f"The roles are: {', '.join(name for name in roles if name not in groups)}."
+    )
 
 
 def _verdicts(given: object) -> frozenset[Verdict]:

@@ -31,6 +31,7 @@ from requorum.plugin.output.layout import sentence, unique
 from requorum.plugin.run_hooks import hooks_of
 from requorum.plugin.site.actions import SiteAction
 from requorum.plugin.site.errors import SITE_ERRORS, SiteError, describe_error, locate_error, redact_site_text
+from requorum.plugin.site.groups import find_unreachable
 from requorum.plugin.steps.assertions import ProblemsFoundError, assertion_message
 from requorum.plugin.steps.definition import ATTRIBUTE, DECLARATION, Declaration, Step
 from requorum.plugin.steps.failure import Effect, Failure, StepFailedError
@@ -89,7 +90,7 @@ def step(
         title: what the terminal and the report call it. Without a number, it may be the first argument.
         before: instead of a number, the name of the shipped step that a site step precedes.
         after: instead of a number, the name of the shipped step that a site step follows.
-        on: the role whose hosts it runs on.
+        on: the role whose hosts it runs on. A site step may also name a group of the inventory.
         when: the verdicts under which it runs. A step with none runs only with `--abort`.
         parallel: run on all its hosts at once. A site step does so only with ``-n``.
         destructive: its action cannot be undone.
@@ -384,6 +385,8 @@ class _Phase:
         advice = (self.otherwise or (FIX_AND_RERUN if context.is_site else self.default_advice),)
         if isinstance(error, ChangeStoppedError) and isinstance(error.__cause__, LastingError):
             error = error.__cause__
+        if unreachable := find_unreachable(error, context.run.inventory):
+            return Failure(self.phase, effect, host, self.text, (), _remedies(unreachable), unreachable)
         if isinstance(error, RemoteError):
             return Failure(self.phase, effect, error.host, error.expected, (error.found,), (error.advice,))
         if isinstance(error, ChangeStoppedError):
