@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING
 
 from requorum.cli.cluster import FAILED, warn
 from requorum.cli.parser import Parser
+from requorum.common.host_names import expand_host
 from requorum.common.parsing.backup_names import ENCRYPTED, MANIFEST, SNAPSHOT
 from requorum.common.parsing.identity import parse_identity_paths
 from requorum.common.parsing.location import parse_location
@@ -79,8 +80,13 @@ def _extract(args: argparse.Namespace, backup: Backup, identities: tuple[Path, .
     from requorum.offline.backups.plain_copy import copy_from_backup
     from requorum.remote import temp_directory
 
-    name = config_archive(args.config) if args.file is None else args.file.removesuffix(ENCRYPTED)
     contents = backup.manifest.contents
+    if args.file is None:
+        suffix = config_archive("")
+        hosts = [name.removesuffix(suffix) for name in contents if name.endswith(suffix)]
+        name = config_archive(expand_host(args.config, hosts))
+    else:
+        name = args.file.removesuffix(ENCRYPTED)
     if name not in contents:
         return _fail(f"{backup.location} has no {name}.", f"Choose one of its files: {', '.join(contents)}.")
     with temp_directory() as temporary:

@@ -8,6 +8,7 @@ from collections.abc import Collection, Iterable, Iterator
 from dataclasses import replace
 
 from requorum.common.decisions import Decisions
+from requorum.common.host_names import expand_host, find_hosts
 from requorum.common.text import name_some
 from requorum.inventory.model import Inventory, match_host_name
 from requorum.inventory.problem import quoted
@@ -28,12 +29,14 @@ def resolve_decisions(inventory: Inventory, typed: Decisions, members: Collectio
     """
     if not inventory.host_names:  # Only the survey finds them.
         return typed
-    known, faults = {name.lower(): name for name in inventory.host_names}, list[str]()
+    known = inventory.host_names
+    faults: list[str] = []
 
     def resolve(flag: str, names: Iterable[str]) -> tuple[str, ...]:
-        unknown = [name for name in dict.fromkeys(names) if name.lower() not in known]
+        full_names = dict.fromkeys(expand_host(name, known) for name in names)
+        unknown = [name for name in full_names if name not in known]
         faults.extend(_describe_unknown(inventory, flag, name) for name in unknown[:_MAX_LISTED])
-        return tuple(sorted({known[name.lower()] for name in names if name.lower() in known}))
+        return tuple(sorted(name for name in full_names if name in known))
 
     hostless = {n for n in typed.lost if can_name_member(n, inventory.host_names) and (members is None or n in members)}
     hostless -= {host.address for host in inventory.etcd.hosts}
@@ -55,7 +58,7 @@ def resolve_decisions(inventory: Inventory, typed: Decisions, members: Collectio
 
 def can_name_member(name: str, hosts: Collection[str]) -> bool:
     """Return whether `--lost` can take a name for a member: it is one plain word that does not suggest one of these hosts."""
-    is_host = name.lower() in map(str.lower, hosts) or match_host_name(name, tuple(hosts))
+    is_host = expand_host(name, hosts) in hosts or match_host_name(name, tuple(hosts))
     return bool(re.fullmatch(r"\w[\w.-]{0,252}", name, re.ASCII)) and not is_host
 
 
@@ -73,7 +76,9 @@ def with_decisions(inventory: Inventory, decisions: Decisions) -> Inventory:
 
 
 def _describe_unknown(inventory: Inventory, flag: str, name: str) -> str:
-    if name in inventory.client_host_names:
+    if meant := find_hosts(name, inventory.host_names):
+        return f"{flag} names {name}, which can mean {' or '.join(meant[:_MAX_LISTED])}. Give the full name."
+    if find_hosts(name, inventory.step_host_names):
         return f"{flag} names {name}, which runs no etcd member."
     return (
         f"{flag} names {quoted(name)}, which is not in the inventory. {_suggest(inventory, name[:_MAX_NAME])}".strip()

@@ -7,6 +7,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
 from requorum.cli.init.draft import Draft
+from requorum.common.host_names import expand_host
 from requorum.inventory.init_errors import InitError
 from requorum.inventory.launching import flag_of
 from requorum.inventory.model import Launching
@@ -25,7 +26,8 @@ class LaunchOptions:
         """Return the draft with these options. Raises InitError if one names an unknown host."""
         hosts = {host.name: host for host in draft.etcd}
         for typed, launching in self.by_host.items():
-            host = next((host for host in hosts.values() if typed in (host.name, host.address)), None)
+            name = expand_host(typed, hosts)
+            host = next((host for host in hosts.values() if name == host.name or typed == host.address), None)
             if host is None and typed == socket.gethostname():  # `--local` has no other name until it has the members.
                 host = next((host for host in hosts.values() if host.is_local), None)
             if host is None:

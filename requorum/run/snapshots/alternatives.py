@@ -10,6 +10,7 @@ from dataclasses import replace
 from functools import partial
 from pathlib import Path
 
+from requorum.common.host_names import expand_host
 from requorum.common.parsing.backup_names import ENCRYPTED, MANIFEST, SNAPSHOT
 from requorum.common.parsing.location import is_url, parse_location
 from requorum.common.wording import command, lines
@@ -87,8 +88,9 @@ def offer_alternative(
 
 def _search_beside(given: str, inventory: Inventory, remotes: Mapping[str, Remote]) -> list[FoundSnapshot]:
     """Return the snapshots in the directory of a file, or in the parent of a backup's directory."""
-    host, _, path = given.partition(":")
-    if host in remotes:
+    host, colon, path = given.partition(":")
+    host = expand_host(host, remotes)
+    if colon and host in remotes:
         return search_host(remotes[host], posixpath.dirname(path.rstrip("/")), _DEPTH)
     place = parse_location(given) if is_url(given) else Path(given).absolute()
     is_in_backup = place.name in (MANIFEST, SNAPSHOT, SNAPSHOT + ENCRYPTED)

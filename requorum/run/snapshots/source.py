@@ -13,6 +13,7 @@ from pathlib import Path, PurePosixPath
 
 from requorum.common import invocation
 from requorum.common.fetched import RUNS, find_directories, locate
+from requorum.common.host_names import expand_host, find_hosts
 from requorum.common.parsing.backup_names import ENCRYPTED, MANIFEST, SNAPSHOT
 from requorum.common.parsing.location import S3Url, is_url, parse_location
 from requorum.common.parsing.utf8 import printable
@@ -105,6 +106,7 @@ class SnapshotSource:
 
     def _read(self) -> Snapshot:
         host, colon, path = self._text.partition(":")
+        host = expand_host(host, self._remotes)
         with ExitStack() as on_error:
             on_error.push(self._cleanup)  # the temporary directory explains an OSError as a full disk
             if is_url(self._text) and isinstance(url := parse_location(self._text), S3Url):
@@ -223,9 +225,8 @@ class SnapshotSource:
         summary = f"{self._text} does not exist on the control node."
         remedy = SOURCES
         if match := re.fullmatch(r"(?:[^/:@]+@)?([^/:]+):(.+)", self._text):
-            short = [name for name in self._remotes if name.partition(".")[0] == match[1]]
-            near = short or difflib.get_close_matches(match[1], self._remotes, n=1)
-            summary += f" {self._text.partition(':')[0]} is not the name of a host in the inventory either."
+            near = find_hosts(match[1], self._remotes) or difflib.get_close_matches(match[1], self._remotes, n=1)
+            summary += f" {self._text.partition(':')[0]} is not the name of one host in the inventory either."
             remedy = f"In HOST:PATH, use one of these names: {', '.join(self._remotes)}."
             remedy += f"\n--restore {shlex.quote(f'{near[0]}:{match[2]}')}" if near else ""
         return SnapshotError(Problem("snapshot-not-found", "", summary, remedy))

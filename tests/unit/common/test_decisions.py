@@ -34,6 +34,7 @@ from requorum.hosts.recovery.run import Run
 from requorum.hosts.survey.authentication import LoginCheck
 from requorum.hosts.survey.surveyor import IdleHostError, ReprovisionedError
 from requorum.internal import check_verdict
+from requorum.inventory import load
 from requorum.inventory.decisions import DecisionError, resolve_decisions, with_decisions
 from requorum.inventory.model import Launching
 from requorum.remote import Remote
@@ -130,7 +131,7 @@ def test_sizes(text: str, size: int) -> None:
 @pytest.mark.parametrize(
     ("typed", "says"),
     [
-        *((Decisions(lost=(one,)), f"Did you mean {name(1)}?") for one in ("etcd-1", "ectd1", "10.0.0.11")),
+        *((Decisions(lost=(one,)), f"Did you mean {name(1)}?") for one in ("ectd1", "10.0.0.11")),
         (Decisions(replace=("web",)), "not in the inventory.\nThe etcd hosts are"),
         (Decisions(lost=names(0), survivor=name(0).upper()), "--survivor and --lost both name"),
         (Decisions(lost=names(0, 1), replace=names(2)), "no data would be kept"),
@@ -140,6 +141,18 @@ def test_flags_that_do_not_fit_are_refused(typed: Decisions, says: str) -> None:
     with pytest.raises(DecisionError) as raised:
         resolve_decisions(inventory(), typed, members=())
     assert says in str(raised.value)
+
+
+def test_a_host_can_be_named_without_its_domain() -> None:
+    typed = Decisions(lost=("ETCD-1", name(1)), survivor="etcd-0", replace=("etcd-2",))
+    assert resolve_decisions(inventory(), typed) == Decisions(lost=names(1), survivor=name(0), replace=names(2))
+
+
+@pytest.mark.parametrize("typed", [Decisions(lost=("etcd",)), Decisions(survivor="etcd")])
+def test_an_ambiguous_short_name_is_refused(typed: Decisions) -> None:
+    two_sites = load(Path("prod.yaml"), b"cluster: prod\netcd: [etcd.a.example, etcd.b.example]")
+    with pytest.raises(DecisionError, match=r"can mean etcd\.a\.example or etcd\.b\.example"):
+        resolve_decisions(two_sites, typed, members=())
 
 
 STRANDED = leaderless(0, data(0, members(0, 7, 8)))
