@@ -11,7 +11,7 @@ from contextlib import contextmanager, suppress
 from typing import TextIO
 
 from requorum.audit.journal.file import utc_now
-from requorum.audit.stdout import discard
+from requorum.audit.stdout import give_up
 from requorum.common import progress, times
 from requorum.common.progress import BYTES, Update
 from requorum.common.text import and_more, first_line, size
@@ -233,5 +233,5 @@ class ProgressDisplay:
         try:
             self._stream.write(text)
             self._stream.flush()
-        except OSError:  # The terminal or the reader is gone, and the work must go on.
-            discard(self._stream)
+        except OSError as error:  # The terminal or the reader is gone, and the work must go on.
+            give_up(self._stream, error)

@@ -10,6 +10,7 @@ import sys
 from collections.abc import Sequence
 
 from requorum import __version__
+from requorum.audit import stdout
 from requorum.cli import (
     backup,
     completion,
@@ -61,6 +62,8 @@ in an outage:
 The guide is docs/guides/outage.md, and example inventories are in
 inventories/. Both are in {bundle.ROOT}
 """
+_ONLY_PRINT = ("inspect", "get", "history", "explain", "completion")
+"""The subcommands that have failed if their output is lost. The exit code of any other is about its work."""
 _MODE_FLAGS = {"--plan": "plan", "--abort": "abort"}
 """Options of the pytest form that are subcommands here."""
 
@@ -87,6 +90,7 @@ def dispatch(words: list[str], program: Sequence[str]) -> int:
     Args:
         program: the words that the operator typed before the arguments.
     """
+    stdout.guard()
     own = words[: words.index("--")] if "--" in words else words
     if json_output.OPTION in own and own[0] != "help" and not {"-h", "--help", "--version"} & {*own}:
         command = own[0] if own[0] in COMMANDS else ""
@@ -122,4 +126,9 @@ def _run(words: list[str], program: Sequence[str], document: json_output.Documen
             message.append("Options for pytest go after `--`.")
         args.parser.error("\n       ".join(message))
     with invocation.remembering(Request(typed=(*program, *words))):
-        return int(args.run(args))
+        code = int(args.run(args))
+    sys.stdout.flush()
+    has_lost_text = isinstance(sys.stdout, stdout.GuardedOutput) and sys.stdout.has_lost_text
+    if has_lost_text and words[0] in _ONLY_PRINT:
+        return code or 1
+    return code

@@ -5,13 +5,11 @@ from __future__ import annotations
 import argparse
 import os
 import signal
-from contextlib import redirect_stdout, suppress
+from contextlib import suppress
 from functools import partial
-from io import StringIO
 from pathlib import Path
 from typing import Any
 
-from requorum.audit.stdout import show
 from requorum.cli import json_output, results
 from requorum.cli.cluster import count_of
 from requorum.cli.parser import Parser, path_argument
@@ -147,21 +145,12 @@ def run(args: argparse.Namespace) -> int:
     delivers_results = args.json or args.prometheus or args.keep
     if not args.inventory:
         if "--collect-only" in args.pytest_arguments and not delivers_results:
-            return _list_steps(args)
+            return _run_pytest(args, [])  # A list of the steps needs no cluster.
         args.parser.error("No inventory was given. Name it with `-i FILE`.\n       To write one, run `requorum init`.")
     if not delivers_results:
         return _run_pytest(args, [])
     signal.signal(signal.SIGTERM, signal.default_int_handler)  # an early timeout must leave a result too
     return results.run_and_deliver(args, partial(_run_pytest, args))
-
-
-def _list_steps(args: argparse.Namespace) -> int:
-    """List every step, which needs no cluster."""
-    # pytest fails with a traceback if a reader such as `head` leaves, so its output is printed afterwards.
-    with redirect_stdout(StringIO()) as listing:
-        exit_code = _run_pytest(args, [])
-    show(listing.getvalue().rstrip())
-    return exit_code
 
 
 def _run_pytest(args: argparse.Namespace, plugins: list[object]) -> int:

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import pytest
 
+from requorum.audit import stdout
 from requorum.common.imports import quick_imports
 from requorum.plugin import alluredir, options, passwords
 from requorum.plugin.plans import simulation as plan_simulation
@@ -21,6 +22,8 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 def pytest_cmdline_main(config: pytest.Config) -> int | None:
     """Refuse options that act before configuration, and run the checks of several clusters concurrently."""
     passwords.receive(config)
+    if not hasattr(config, "workerinput") and options.place(config) != "elsewhere":
+        _guard_output(config)
     if plan_simulation.is_child():
         plan_simulation.override_options(config)
     options.refuse_watching(config)
@@ -32,6 +35,16 @@ def pytest_cmdline_main(config: pytest.Config) -> int | None:
         from requorum.plugin.fleet.checks import check_fleet
 
     return check_fleet(config)
+
+
+def _guard_output(config: pytest.Config) -> None:
+    """Keep a closed or full standard output from stopping the run. pytest's capture remembers the stream, so it starts anew."""
+    options.refuse_without(config, ("capture", "capturemanager"))
+    capture = config.pluginmanager.getplugin("capturemanager")
+    capture.stop_global_capturing()
+    stdout.guard()
+    capture.start_global_capturing()
+    capture.suspend_global_capture()
 
 
 @pytest.hookimpl(tryfirst=True)
