@@ -96,7 +96,7 @@ def plain(
 ) -> str:
     """Return the command for this run's cluster with these decisions in place of this run's own, ready to paste."""
     decisions |= Decisions(skip_step=_current.decisions.skip_step)
-    request = replace(_current, decisions=decisions, restore="", to_revision="", undelete=None)
+    request = replace(_current, decisions=decisions, restore="", to_revision="", undelete=None, run_step=())
     return replace(request, renew_certificates=renew_certificates, defragment=defragment).command(mode)
 
 

@@ -153,6 +153,7 @@ _TABLE = (
     _source("from-backup", "BACKUP", "take those keys from this snapshot or backup", is_repeatable=True),
     Option("renew-certificates", "", "renew certificates that expire within 30 days", "plan recover", "abort"),
     Option("defragment", "", "free the unused space of a healthy cluster", "plan recover", "abort"),
+    Option("run-step", "NAME", "try this site step on a healthy cluster", "plan recover", is_repeatable=True),
     # Journals, plans and markers store the decisions in this order.
     _decision("lost", "HOST", "declare this host, or a member without one, lost", listed="plan recover abort"),
     _decision("survivor", "HOST", "keep this host's data"),
@@ -196,6 +197,12 @@ EXCLUDED = {
         "renew-certificates",
         *UNDELETE_OPTIONS,
         *(option.name for option in DECISIONS if option.name not in ("accept-pause", "skip-step")),
+    ),
+    "run-step": (
+        *("abort", "preconditions", "plan-file", "renew-certificates", "defragment"),
+        *_RESTORES,
+        *UNDELETE_OPTIONS,
+        *(option.name for option in DECISIONS if option.name != "skip-step"),
     ),
 }
 """The options that cannot be combined with each of these."""

@@ -63,6 +63,8 @@ class Request:
     undelete: UndeleteRequest | None = None
     renew_certificates: bool = False
     defragment: bool = False
+    run_step: tuple[str, ...] = ()
+    """The site steps to try. The run then does nothing else."""
     restore_as_typed: str = ""
     """What advised commands repeat in place of `restore`, even in an abort."""
     identities: tuple[str, ...] = ()
@@ -84,6 +86,11 @@ class Request:
     def source(self) -> tuple[str, str]:
         """The snapshot and the revision from which the cluster is to be rebuilt. Both are empty in a plain recovery."""
         return self.restore, self.to_revision
+
+    @property
+    def is_for_healthy_cluster(self) -> bool:
+        """The run must never turn into a recovery, whatever its survey finds."""
+        return self.defragment or bool(self.run_step)
 
     @property
     def option_names(self) -> set[str]:
@@ -121,6 +128,7 @@ class Request:
             words += self.undelete.arguments if self.undelete else []
             words += ["--renew-certificates"] if self.renew_certificates else []
             words += ["--defragment"] if self.defragment else []
+            words += [f"--run-step={name}" for name in self.run_step]
             words += identity_arguments(self.identities)
         return shlex.join(words) if mode == "checks" else f"{shlex.join(words)} {self.render(self.decisions)}".rstrip()
 

@@ -30,6 +30,7 @@ from requorum.plugin.cluster import Console, ManagedCluster
 from requorum.plugin.output.confirm import EarlyResults, check_version
 from requorum.plugin.output.layout import labelled
 from requorum.plugin.output.survey import reporting_progress
+from requorum.plugin.site.trial import Trial
 from requorum.plugin.steps.definition import SiteRoles, Step
 from requorum.plugin.steps.failure import Failure
 from requorum.run.description import Descriptions
@@ -64,7 +65,7 @@ class HostCluster(ManagedCluster[Run]):
     def _examine(self, console: Console, *, may_change: bool) -> None:
         """Survey and decide. If data is put back or hosts are fenced first, do so again after that change."""
         run = self.run
-        may_change = may_change and not run.request.defragment  # It must never turn into a recovery.
+        may_change = may_change and not run.request.is_for_healthy_cluster
         with reporting_progress(run, console.write, console.status):
             inspection.examine(run, may_go_ahead=may_change)
             if run.unanswered and (early_changes.find_sources(run) or early_changes.find_unfenced(run)):
@@ -76,6 +77,8 @@ class HostCluster(ManagedCluster[Run]):
                 self._change_early(console, early_changes.fence_hosts)
         finally:
             inspection.record_survey(run)
+        if run.request.run_step:
+            Trial(run).require_possible()
 
     def _change_early(self, console: Console, change: early_changes.EarlyChange) -> None:
         locks.refuse_if_locked(self.run, self.run.request.break_lock)
@@ -116,6 +119,9 @@ class HostCluster(ManagedCluster[Run]):
 
     @property
     def procedures(self) -> Descriptions:
+        if self.run.request.run_step:
+            trial = Trial(self.run)
+            return Descriptions([trial], [trial], trial)
         procedures = Procedures(self.run)
         ordinary = Descriptions(procedures.all, procedures.active, procedures.leading)
         return describe_defragmentation(self.run) or ordinary

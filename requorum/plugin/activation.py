@@ -29,6 +29,7 @@ from requorum.plugin.site.allure import AllureRecorder
 from requorum.plugin.site.collection import SiteCollection
 from requorum.plugin.site.groups import add_groups
 from requorum.plugin.site.skipping import check_skipped, find_problems
+from requorum.plugin.site.trial import find_tried
 from requorum.plugin.state import RUN
 from requorum.run.lock import share_lock
 
@@ -48,10 +49,13 @@ def start_controller(config: pytest.Config, mode: Mode, request: Request, invent
     sites = _load_sites(config, mode, inventory)
     if mode != "checks":
         check_skipped(request.decisions.skip_step, sites)
+    tried = find_tried(request.run_step, sites)
     passwords.prepare(config, request, [inventory])
     # In the default location, pytest first deletes what earlier sessions left. That can delay the verdict by minutes.
     config.option.basetemp = config.option.basetemp or str(options.private_directory(config) / "workers")
-    _activate(config, Controller(config, mode, request, inventory), sites)
+    controller = Controller(config, mode, request, inventory)
+    controller.run.local_state.put(tried)
+    _activate(config, controller, sites)
 
 
 def start_worker(config: pytest.Config, workerinput: dict[str, Any]) -> None:

@@ -266,7 +266,7 @@ def bound_workers(config: pytest.Config, hosts: int) -> None:
 
 def plain_request(config: pytest.Config) -> Request:
     """Return a request with the options that need no inventory and no interpretation."""
-    interpreted = ("inventory", "restore", "to_revision", "undelete")
+    interpreted = ("inventory", "restore", "to_revision", "undelete", "run_step")
     names = {field.name for field in fields(Request)} & {option.attribute for option in OPTIONS.values()}
     values = {name: getattr(config.option, name) for name in names if name not in interpreted}
     return Request(
@@ -323,6 +323,7 @@ def request_of(config: pytest.Config) -> tuple[Request, Inventory]:
         undelete=undelete,
         renew_certificates=_is_renewal(config, inventory),
         defragment=_is_defragmentation(config, inventory),
+        run_step=_steps_to_try(config),
         identities=tuple(map(str, identities)),
     )
     return request, with_decisions(inventory.with_identities(identities), decisions)
@@ -445,6 +446,15 @@ def _is_defragmentation(config: pytest.Config, inventory: Inventory) -> bool:
     else:
         return True
     raise usage_error(f"--defragment {fault}", "Nothing was changed.")
+
+
+def _steps_to_try(config: pytest.Config) -> tuple[str, ...]:
+    """Return the values of --run-step. Raises UsageError."""
+    names = tuple(dict.fromkeys(config.option.run_step or ()))
+    if names and (other := _find_excluded(config, "run-step")):
+        fault = f"--run-step cannot be combined with {other}. It only tries site steps on a healthy cluster."
+        raise usage_error(fault, "Nothing was changed.")
+    return names
 
 
 def _is_revision(text: str) -> bool:

@@ -209,6 +209,8 @@ class BaseRun(ABC):
     @property
     def acts(self) -> bool:
         """There is something to do, and nothing prevents it."""
+        if self.request.run_step:
+            return self.current_diagnosis.verdict is Verdict.HEALTHY and self.current_diagnosis.may_continue
         return (self.current_diagnosis.rollback or self.current_diagnosis).acts
 
     @property
@@ -269,7 +271,7 @@ class BaseRun(ABC):
                 run=self.name,
                 recovery=self.name,
                 cluster=self.inventory.cluster,
-                mode=self.mode,
+                mode="trial" if self.request.run_step and self.changes else self.mode,
                 operator=self.operator,
                 machine=socket.gethostname(),
                 argv=self.argv,
@@ -277,6 +279,7 @@ class BaseRun(ABC):
                 inventory=str(self.inventory.path),
                 inventory_sha256=self.inventory.sha256,
                 reason=self.request.reason,
+                tried_steps=self.request.run_step,
                 inventory_copy=self.keep(INVENTORY_COPY, self.inventory.source) if self.inventory.source else "",
             )
         )

@@ -16,7 +16,8 @@ StepOutcome = Literal["passed", "failed", "blocked", "interrupted", "deferred", 
 ChangeResult = Literal["held", "done", "failed", "unknown", "planned"]
 NoteTopic = Literal["", "writable", "rolled-back", "rollback-failed", "assumption", "manual-task", "postponed"]
 TaskCause = Literal["", "lost-writes", "reused-revisions"]
-Mode = Literal["recovery", "abort", "preconditions", "plan", "checks"]
+Mode = Literal["recovery", "abort", "preconditions", "plan", "checks", "trial"]
+"""Only a journal has "trial". The steps of `--run-step` run as in a recovery."""
 MemberState = Literal[
     "serving",
     "not-serving",
@@ -71,6 +72,8 @@ class Run:
     """The value of `--reason`, such as a ticket."""
     inventory_copy: str = ""
     """The name of the inventory's copy in the run directory; empty if there is none."""
+    tried_steps: tuple[str, ...] = ()
+    """The values of `--run-step`."""
 
 
 @dataclass(frozen=True)

@@ -80,6 +80,8 @@ def account_of(report: Report) -> Account:
         "backups": _backups(report, recovery),
         "decisions": _decisions(recovery),
     }
+    if report.run and report.run.tried_steps:  # The other questions are about an incident.
+        answers = {name: answers[name] for name in ("left_to_do", "decisions")}
     if report.chain.fault:  # The records after the fault may contradict any of them.
         answers = {"is_over": Answer("Is it over", "Unknown", "The journal fails verification.", "bad")}
     return Account(

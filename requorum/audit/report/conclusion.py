@@ -59,6 +59,8 @@ def conclude(report: Report) -> Conclusion:
     """
     stopped_by = tuple(step for step in report.steps if step.outcome in ("failed", "interrupted"))
     tone, headline, state, explanation = _outcome(report, stopped_by)
+    if report.run and report.run.tried_steps:
+        state = f"{state}; a trial of {', '.join(report.run.tried_steps)}, not a recovery"
     advice = _advice(report, stopped_by) if tone == "bad" else ()
     codes = _codes(report, stopped_by) if tone == "bad" else ()
     next_command = _next_command(report, tone)
@@ -136,6 +138,8 @@ def _succeeded(report: Report, run: Run, ended: Ended) -> _Outcome:
     """Describe a run that ended with exit code 0."""
     changed, changes = bool(report.effective_changes), _describe_changes(report)
     noun, done = report.terms.noun, report.terms.done
+    if run.tried_steps:
+        return "good", done if run.mode == "trial" else "PLAN", changes, _as_sentence(ended.answer)
     is_empty = _is_healthy(report) and report.verdict is not None and report.verdict.never_written
     if is_empty and not report.terms.is_rollback and not ended.missing and not changed:
         explanation = (

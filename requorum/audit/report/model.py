@@ -28,7 +28,7 @@ from requorum.audit.journal.records import (
     VerdictGiven,
 )
 from requorum.audit.plan_comparison import Comparison
-from requorum.audit.report.terms import REBUILD, RECOVERY, REPAIR, REPLAY, RESTORE, Terms
+from requorum.audit.report.terms import REBUILD, RECOVERY, REPAIR, REPLAY, RESTORE, TRIAL, Terms
 from requorum.common.times import between
 
 Recorded = TypeVar("Recorded")
@@ -262,6 +262,8 @@ class Report:
     @property
     def terms(self) -> Terms:
         """The words for the procedure after which the run is named."""
+        if self.run and self.run.tried_steps:
+            return TRIAL
         restore = RESTORE
         if self.snapshot and (self.snapshot.to_revision or self.snapshot.copies_old_data):
             restore = REPLAY

@@ -75,7 +75,7 @@ class Recovery:
     def concerns(self, report: Report) -> bool:
         """Return whether the report's run is about a recovery, rather than a check or a healthy cluster."""
         own = self.runs[-1]
-        return own.mode != "checks" and (own.verdict != "healthy" or self.has_begun(report))
+        return own.mode not in ("checks", "trial") and (own.verdict != "healthy" or self.has_begun(report))
 
     @property
     def began(self) -> str:

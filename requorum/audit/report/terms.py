@@ -50,6 +50,7 @@ REPAIR = Terms(
     not_passed="No change was made that cannot be undone.",
     confirmed="repair",
 )
+TRIAL = Terms("trial", "TRIED", confirmed="trial")
 
 
 def display_name(name: str) -> str:

@@ -53,7 +53,8 @@ class HostRunHooks(RunHooks):
 
     def begin_steps(self) -> None:
         run = self._run
-        if Procedures(run).leading.must_end_serving and run.has_all_locks and run.inventory.backup.fetch:
+        is_recovery = Procedures(run).leading.must_end_serving and not run.request.run_step
+        if is_recovery and run.has_all_locks and run.inventory.backup.fetch:
             run.resource(BackgroundFetch, BackgroundFetch).start()
 
     def prepare_step(self, step: Step, host: str) -> str:

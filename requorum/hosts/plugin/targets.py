@@ -15,6 +15,8 @@ from requorum.plugin.steps.definition import Step
 
 def targets(run: Run, step: Step) -> list[object]:
     """Return the parameters of a step's `target` fixture: host names, some of them marked as skipped."""
+    if run.request.run_step:
+        return []  # A trial runs only the site steps that it names.
     if run.checks_readiness:
         return [*readiness.hosts(run, step)]
     if step.needs_login and run.current_diagnosis.lacks_login:

@@ -101,7 +101,7 @@ def _is_idle(run: Run, performance: Performance) -> bool:
     """Return whether the run would end with nothing to do, and with no finding that a restart could make worse."""
     if run.current_diagnosis.verdict is not Verdict.HEALTHY or not run.current_diagnosis.may_continue:
         return False
-    if run.request.defragment or performance.relief or performance.size.failures:
+    if run.request.is_for_healthy_cluster or performance.relief or performance.size.failures:
         return False
     return not performance.speed.failures and not performance.on_slow_disks
 
@@ -159,7 +159,7 @@ def _inspect_kept_data(run: Run) -> None:
 def _may_use_sandbox(run: Run) -> bool:
     # Another run's lock is broken only after the confirmation. The survey that follows then does this work.
     may_lock = run.lock is not None and not locks.holders(run) and not check_reports(run)
-    return run.mode == "recovery" and may_lock and not run.request.defragment
+    return run.mode == "recovery" and may_lock and not run.request.is_for_healthy_cluster
 
 
 def _replay_wal(run: Run) -> bool:

@@ -227,6 +227,8 @@ class PlanWriter:
         return [labelled("plan", f"  {path}", f"SHA-256 {digest}", "Once it is approved, run:", f"  {command}")]
 
     def _obstacle(self, *, has_passed: bool) -> str:
+        if self._run.request.run_step:
+            return "a trial needs no approval."
         if not has_passed:
             return "only a plan that ran to its end can be approved."
         if part := options.selection_of(self._config):

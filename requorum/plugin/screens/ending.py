@@ -89,6 +89,8 @@ def _describe_result(ending: Ending) -> str:
     run = ending.run
     ended = ending.ended
     has_begun = run.diagnosis is not None and not ending.stop.reason
+    if ended.exit == INTERRUPTED and run.request.run_step:
+        return "The trial is unfinished. No later run resumes it."
     if ended.exit == INTERRUPTED and run.changes and has_begun:
         return f"{_describe_writes(ending)} The same command inspects the hosts and resumes."
     if ended.exit == DONE and run.mode == "plan" and run.acts:
@@ -151,7 +153,8 @@ def _describe_details(ending: Ending) -> list[str]:
 def _has_recovered_anyway(ending: Ending) -> bool:
     """Return whether a recovery has run to its end and the cluster serves, although site steps have failed."""
     has_ended = ending.ended.exit == FAILED and not ending.total.blocked
-    return ending.run.mode == "recovery" and has_ended and bool(ending.stop.site_steps and ending.ended.healthy)
+    is_recovery = ending.run.mode == "recovery" and not ending.run.request.run_step
+    return is_recovery and has_ended and bool(ending.stop.site_steps and ending.ended.healthy)
 
 
 def _describe_totals(ending: Ending) -> list[str]:

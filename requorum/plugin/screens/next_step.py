@@ -116,7 +116,7 @@ def _follow_failure(run: BaseRun, ended: Ended, stop: Stop, advice: Sequence[str
     if is_failed_check and not advice:
         return preview
     text = lines(*advice)
-    if stop.site_steps and run.mode != "checks" and not run.checks_readiness:
+    if stop.site_steps and run.mode != "checks" and not run.checks_readiness and not run.request.run_step:
         how = "was interrupted" if ended.exit == INTERRUPTED else "failed"
         stopped = [f"The site step `{name}` {how}, and a rerun repeats it." for name in stop.site_steps]
         text = lines(*stopped, text, offer_skip(stop.site_steps))

@@ -210,7 +210,10 @@ class SiteCollection:
             step = replace(step, on=next(roles, self._roles.default))
         setattr(metafunc.function, ATTRIBUTE, step)
         hosts: Sequence[object]
-        if run.acts or run.mode in ("checks", "preconditions"):
+        if run.request.run_step:
+            name = StepName.parse(metafunc.definition.nodeid)
+            hosts = run.hosts(step.on) if any(map(name.is_called, run.request.run_step)) else ()
+        elif run.acts or run.mode in ("checks", "preconditions"):
             hosts = cluster_of(run).targets(replace(step, needs_login=False))
         else:  # nothing was confirmed, so not even a step on the control node may run
             hosts = ()

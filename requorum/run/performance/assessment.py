@@ -89,7 +89,7 @@ def accepts_pause(run: BaseRun) -> bool:
 
 
 def _is_worth_observing(run: BaseRun, running: Sequence[Member], *, stops_running: bool) -> bool:
-    is_requested = run.request.undelete or run.request.restore or run.request.to_revision
+    is_requested = run.request.undelete or run.request.restore or run.request.to_revision or run.request.run_step
     if run.mode == "abort" or is_requested:
         return False  # The operator has asked for work that no finding would change.
     diagnosis = run.current_diagnosis
