@@ -85,6 +85,21 @@ Remote.run = run_or_lose
     assert sites.project.applied == ORDER
 
 
+def test_a_fixture_that_meets_an_unreachable_host_does_not_block(sites: Sites) -> None:
+    fixture = """
+from requorum.remote import ConnectionLostError
+
+@pytest.fixture(autouse=True)
+def shop(host):
+    if host.name == "web1":
+        raise ConnectionLostError("web1", expected="a reply", found="none", advice="Look at the host.")
+"""
+    sites.write("site/runbook/test_shop.py", fixture + RESTART)
+    assert sites.project.run("--plan").exit == 0
+    assert sites.project.run().exit == 1
+    assert sites.project.applied == ORDER
+
+
 def test_any_other_failure_on_a_group_blocks(sites: Sites) -> None:
     sites.write("site/runbook/test_shop.py", RESTART.replace("touch BASE/restarted-$FAKE_HOST", "[ $FAKE_HOST = b ]"))
     assert sites.project.run().exit == 1
@@ -99,6 +114,14 @@ def test_an_approved_plan_does_not_depend_on_reaching_a_group(sites: Sites, monk
     assert sites.project.applied == ORDER
 
 
+def test_a_plan_passes_although_a_host_is_unreachable(sites: Sites, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("DOWN", "web1")
+    sites.project.run("--plan").assert_output(0, "No route")
+    monkeypatch.delenv("DOWN")
+    assert sites.project.run("--plan-file", str(sites.run_directory / "plan.json")).exit == 0
+    assert restarted(sites) == ["b", "web1", "web2"]
+
+
 def test_an_approved_plan_binds_the_hosts_of_a_group(sites: Sites) -> None:
     assert sites.project.run("--plan").exit == 0
     plan = str(sites.run_directory / "plan.json")
@@ -109,7 +132,7 @@ def test_an_approved_plan_binds_the_hosts_of_a_group(sites: Sites) -> None:
 
 def test_an_unknown_group_is_refused(sites: Sites) -> None:
     sites.write("site/runbook/test_shop.py", RESTART.replace('"app"', '"ap"'))
-    sites.project.run().assert_output(4, "on='ap' is not a role, and not a group", "The groups are: app, idle.")
+    sites.project.run().assert_output(6, "on='ap' is not a role, and not a group", "The groups are: app, idle.")
 
 
 @pytest.mark.parametrize("name", ["survivor", "Masters", "control_node", "bastion"])

@@ -80,7 +80,7 @@ def test_a_failed_trial_is_no_part_of_the_next_incident(sites: Sites) -> None:
     failed = try_steps(sites, "--run-step=restart")
     assert failed.exit == 1, failed.output
     assert "--skip-step" not in failed.output
-    try_steps(sites).assert_output(0, "There is nothing to do.")
+    try_steps(sites).assert_output(0, "HEALTHY", "Nothing was changed.")
     assert try_steps(sites, "--run-step=restart").exit == 1
     assert sites.project.run().exit == 0
     summary = json.loads((sites.run_directory / "summary.json").read_text())

@@ -23,6 +23,7 @@ from requorum.audit.journal.records import (
     StepEnded,
     StepOutcome,
 )
+from requorum.common.problems import Problem
 from requorum.common.text import visible
 from requorum.plugin import options
 from requorum.plugin.cluster import ManagedCluster, cluster_of
@@ -313,7 +314,7 @@ class StepRunner:
             raise
         except StepFailedError as error:
             failure = error.failure
-            if excuse := self._excuse_in_plan(pyfuncitem, failure.expected, failure.found):
+            if excuse := self._excuse_in_plan(pyfuncitem, failure.expected, failure.found, failure.problems):
                 self._record_end(nodeid, "skipped", excuse)
                 pytest.skip(excuse)
             with suppress(JournalError):  # the failure still reaches the terminal
@@ -335,9 +336,10 @@ class StepRunner:
             set_current_step(None)
             record_prints(context)
 
-    def _excuse_in_plan(self, item: pytest.Item, expected: str, found: str) -> str:
-        """Return why a plan goes on after a site step with `blocks=False` has failed; empty for any other failure."""
-        if self.mode != "plan" or site_of(item) is None or step_of(item).blocks:
+    def _excuse_in_plan(self, item: pytest.Item, expected: str, found: str, problems: Iterable[Problem]) -> str:
+        """Return why a plan goes on after a site step has failed without blocking; empty for any other failure."""
+        blocks = step_of(item).blocks and all(problem.code != groups.UNREACHABLE for problem in problems)
+        if self.mode != "plan" or site_of(item) is None or blocks:
             return ""
         return f"This step would fail, and the recovery would go on.\nExpected: {expected}.\nFound: {found}"
 
@@ -369,7 +371,9 @@ class StepRunner:
         if site_of(item):
             _redact_report(report)
         if site_of(item) and error and call.when != "call" and not isinstance(error, pytest.skip.Exception):
-            excuse = self._excuse_in_plan(item, f"the {call.when} of its fixtures succeeds", describe_error(error))
+            expected = f"the {call.when} of its fixtures succeeds"
+            unreachable = groups.find_unreachable(error, self.run.inventory)
+            excuse = self._excuse_in_plan(item, expected, describe_error(error), unreachable)
             if excuse:
                 report.outcome = "skipped"
                 report.longrepr = (str(item.path), 0, excuse)
