@@ -13,6 +13,7 @@ from tests.plugin import command_line
 from tests.plugin.command_line import Result
 from tests.plugin.sites import Sites
 from tests.plugin.small_project import ORDER, Project
+from tests.plugin.test_approved_plans import approve
 
 PAGER = """
 @pytest.fixture(scope="module")
@@ -208,3 +209,36 @@ def test_a_step_that_does_not_block_does_not_refuse_a_plan(sites: Sites, where: 
     sites.project.run("--plan").assert_output(0, "This step would fail", "There is no token.", "To carry this out")
     assert (sites.run_directory / "plan.json").exists()
     sites.project.run("--preconditions").assert_output(6, "There is no token.")
+
+
+def test_a_step_that_does_not_block_does_not_refuse_an_approved_recovery(sites: Sites) -> None:
+    sites.write("site/runbook/test_pager.py", NEEDS_TOKEN)
+    plan = approve(sites.project)
+    (sites.base / "precondition").touch()
+    sites.project.run(f"--plan-file={plan}").assert_output(1, "--skip-step page")
+    assert sites.project.applied == ORDER
+
+
+@pytest.mark.parametrize("fault", ["fails now", "was not planned", "cannot be imported"])
+def test_an_approved_plan_allows_a_skip(sites: Sites, fault: str) -> None:
+    source = NEEDS_TOKEN.replace(", blocks=False", "") if fault == "fails now" else NEEDS_TOKEN
+    sites.write("site/runbook/test_pager.py", source)
+    trouble = sites.base / "precondition"
+    if fault == "was not planned":
+        trouble.touch()
+    plan = approve(sites.project)
+    trouble.unlink(missing_ok=True)
+    if fault == "fails now":
+        trouble.touch()
+    if fault == "cannot be imported":
+        sites.write("site/runbook/test_pager.py", "import absent")
+    refused = sites.project.run(f"--plan-file={plan}")
+    refused.assert_output(6, "--skip-step")
+    assert f"--plan-file={plan}" in last_line(refused)
+    paste_last_line(sites.project, refused).assert_output(0, "RECOVERED", "5 done as planned")
+
+
+def test_a_skip_excuses_no_other_difference_from_the_plan(sites: Sites) -> None:
+    plan = approve(sites.project)
+    sites.project.run(f"--plan-file={plan}", "--skip-step=page", at_40_b="diff").assert_output(6, "does not cover")
+    assert sites.project.applied == []

@@ -8,16 +8,16 @@ from __future__ import annotations
 import hashlib
 import os
 import shlex
-from collections.abc import Iterable, Sequence
+from collections.abc import Collection, Iterable, Sequence
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Literal, NoReturn
 
 import pytest
 
 from requorum import __version__
 from requorum.audit import plan_file
-from requorum.audit.journal.file import Journal, JournalError
+from requorum.audit.journal.file import SITE_PREFIX, Journal, JournalError
 from requorum.audit.journal.records import ChangeEnded, Planned, PlannedStep, PlanRecorded, Record
 from requorum.audit.plan_comparison import compare
 from requorum.audit.plan_file import RECOVERY, REPORTS, Plan, PlanFileError, PlannedChange, stable_text
@@ -34,6 +34,7 @@ from requorum.plugin.plans import differences as plan_differences
 from requorum.plugin.plans.simulation import SimulationError, simulate
 from requorum.plugin.run_hooks import hooks_of
 from requorum.plugin.site.collection import SiteCollection
+from requorum.plugin.site.names import StepName, is_file_named, offer_skip
 from requorum.run.base_run import BaseRun
 
 _WITHOUT = "To go on without an approved plan, omit --plan-file."
@@ -84,6 +85,8 @@ class Approval:
         self._write = write
         self._approved = config.stash.get(APPROVED, None)
         self._checked_survey: float | None = None
+        self._obstacles: tuple[str, ...] = ()
+        """The site steps without which the recovery would be the approved one."""
         if self._approved:
             run.approved_plan = self._approved.sha256
             run.approved_survivor = self._approved.plan.basis.survivor
@@ -118,8 +121,9 @@ class Approval:
         if differences and is_resumed:
             self._refuse(approved, differences, f"Undo the difference, then run the same command again.\n{_WITHOUT}")
         if differences:
+            advice = f"Make a new plan and have it approved:\n  {invocation.command('plan')}"
             self._refuse(
-                approved, differences, f"Make a new plan and have it approved:\n  {invocation.command('plan')}"
+                approved, differences, f"{advice}\n{offer_skip(self._obstacles)}" if self._obstacles else advice
             )
         self._record(approved, "resumed" if is_resumed else "matches")
         if is_first:
@@ -141,8 +145,9 @@ class Approval:
 
     def _differences(self, approved: Approved, sites: SiteCollection | None, *, is_resumed: bool) -> list[str]:
         run = self._run
-        plan = approved.plan
-        now = cluster_of(run).plan_basis(hash_site_files(sites))
+        skipped = run.inventory.decisions.skip_step
+        plan = _without_skipped(approved.plan, skipped)
+        now = cluster_of(run).plan_basis(hash_site_files(sites, skipped))
         if is_resumed:
             return plan_differences.on_resume(plan.basis, now, run.current_diagnosis.possible_loss)
         differences = plan_differences.at_start(plan.basis, now)
@@ -151,9 +156,18 @@ class Approval:
         try:
             changes = simulated_changes(simulate(self._config, run), placeholders_of(run))
         except SimulationError as error:
+            if sites and not differences:
+                self._obstacles = sites.name_steps(error.failed)
             return [*differences, "The simulation of the recovery fails now.", *str(error).splitlines()]
         # The simulation leaves out the hosts of groups. Their roles and the site's files bind what runs there.
         planned = [change for change in plan.changes if change.host not in run.inventory.group_host_names]
+        if sites:
+            # A step that does not block, and would fail now, has no changes. It must not hold up the recovery.
+            present = {change.step for change in changes}
+            planned = [change for change in planned if change.step in present or sites.is_blocking(change.step)]
+        if sites and not differences:
+            differing = [change for change in (*planned, *changes) if change not in planned or change not in changes]
+            self._obstacles = sites.name_steps([change.step for change in differing])
         changed = plan_differences.in_changes(planned, changes)
         if changed and plan.requorum != __version__:
             changed.append(f"The plan was made by Requorum {plan.requorum}. This is {__version__}.")
@@ -202,7 +216,7 @@ class PlanWriter:
     def __init__(self, config: pytest.Config, run: BaseRun, sites: SiteCollection | None) -> None:
         self._config = config
         self._run = run
-        self._basis = cluster_of(run).plan_basis(hash_site_files(sites))
+        self._basis = cluster_of(run).plan_basis(hash_site_files(sites, run.inventory.decisions.skip_step))
         self._summary = plan_summary(run).splitlines()
         self._in_force = cluster_of(run).plan_in_force()
 
@@ -238,12 +252,24 @@ class PlanWriter:
         return ""
 
 
-def hash_site_files(sites: SiteCollection | None) -> dict[str, str]:
-    """Return the hash of each Python file in the sites' runbook/, and of their conftest.py."""
+def _without_skipped(plan: Plan, skipped: Collection[str]) -> Plan:
+    """Return a plan without the site steps and files that `--skip-step` names."""
+    changes = []
+    for change in plan.changes:
+        name = StepName.parse(change.step)
+        if not (change.step.startswith(SITE_PREFIX) and (name.find_skip(skipped) or is_file_named(name.file, skipped))):
+            changes.append(change)
+    files = {file: digest for file, digest in plan.basis.site_files.items() if not is_file_named(file, skipped)}
+    return replace(plan, changes=changes, basis=replace(plan.basis, site_files=files))
+
+
+def hash_site_files(sites: SiteCollection | None, skipped: Collection[str]) -> dict[str, str]:
+    """Return the hash of each Python file in the sites' runbook/, and of their conftest.py, unless it is skipped."""
     return {
         f"{site.label}/{file.relative_to(site.root)}": hashlib.sha256(file.read_bytes()).hexdigest()
         for site in (sites.sites if sites else ())
         for file in sorted([*site.root.glob("conftest.py"), *site.root.glob("runbook/**/*.py")])
+        if not is_file_named(site.name_of(file), skipped)
         if file.is_file() and not any(part.startswith(".") for part in file.relative_to(site.root).parts)
     }
 

@@ -35,6 +35,9 @@ _CHILD = "import sys; sys.path[:] = {path!r}; import pytest; sys.exit(pytest.mai
 class SimulationError(Exception):
     """The simulation did not reach its end. The message says where it stopped."""
 
+    failed: tuple[str, ...] = ()
+    """The ids of the steps that failed."""
+
 
 def simulate(config: pytest.Config, run: BaseRun) -> list[Record]:
     """Return the journal of a simulation of this run. Raises SimulationError."""
@@ -64,7 +67,9 @@ def simulate(config: pytest.Config, run: BaseRun) -> list[Record]:
         raise SimulationError(f"It could not be run: {error}.") from None
     if child.returncode != pytest.ExitCode.OK:
         last_lines = output.decode(errors="replace").strip().splitlines()[-5:]
-        raise SimulationError("\n".join(_failures(records) or [f"It exited with {child.returncode}.", *last_lines]))
+        stopped = SimulationError("\n".join(_failures(records) or [f"It exited with {child.returncode}.", *last_lines]))
+        stopped.failed = tuple(end.step for end in records if isinstance(end, StepEnded) and end.outcome == "failed")
+        raise stopped
     return records
 
 

@@ -82,6 +82,14 @@ class SiteCollection:
             return ()
         return tuple(dict.fromkeys(StepName.parse(step).shorten(self.step_names) for step in ids))
 
+    def is_blocking(self, step_id: str) -> bool:
+        """Return False for a site step with `blocks=False`, and True for any other step."""
+        for site in self.sites:
+            for (file, test), step in site.steps.items():
+                if StepName(site.name_of(file), test) == StepName.parse(step_id):
+                    return step.blocks
+        return True
+
     def register_hooks(self, config: pytest.Config) -> None:
         """Register the hooks of each conftest.py. As in pytest, those about one test apply only below its directory."""
         manager = config.pluginmanager
