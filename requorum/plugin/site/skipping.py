@@ -86,7 +86,7 @@ def admit_sites(run: BaseRun, sites: SiteCollection, write: Write) -> None:
 
 def _find_faults(sites: SiteCollection, skipped: Collection[str]) -> dict[str, str]:
     """Return why files cannot be used, by name, without those that are skipped."""
-    faults = {}
+    faults: dict[str, str] = {}
     for site in sites.inspected:
         faults |= {file: fault for file, fault in site.faults.items() if not is_file_named(file, skipped)}
     return faults
