@@ -39,7 +39,6 @@ Diagnose the cluster and list what a recovery would do. Changes nothing,
 but may create temporary pods to read the volumes of a StatefulSet.
 
   requorum plan -i prod.yaml
-  requorum plan -i prod.yaml -v    # with each command and edit
 """,
     "recover": """\
 recover the cluster, or resume a recovery
@@ -50,7 +49,6 @@ Exit codes: 0 recovered or healthy, 1 failed, 2 interrupted, 3 internal error,
 
   requorum recover -i prod.yaml
   requorum recover -i prod.yaml --lost etcd-1 --lost etcd-2 --confirm prod
-  requorum recover -i prod.yaml --restore snapshot.db
 """,
     "abort": """\
 roll back an unfinished recovery

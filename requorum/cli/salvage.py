@@ -20,6 +20,7 @@ from requorum.cli.json_output import Document, add_option
 from requorum.cli.parser import USAGE_ERROR, Parser, identities_of, path_argument
 from requorum.common import invocation
 from requorum.common.decisions import Decisions
+from requorum.common.host_names import expand_host
 from requorum.common.parsing.utf8 import printable
 from requorum.common.request import identity_arguments
 
@@ -119,6 +120,8 @@ def run(args: argparse.Namespace) -> int:
             check_output(args.output, inputs)
             unopened = describe_unopened(inputs)
             labels = [source.label for source in inputs]
+            if inventory:  # The labels are then the names of servers.
+                args.prefer = expand_host(args.prefer, inventory.host_names)
             if args.prefer and args.prefer not in labels:
                 args.parser.error(f"--prefer: expected one of {invocation.join(labels)}, found {args.prefer!r}.")
             has_begun, into = True, cleanup.enter_context(temp_directory())
