@@ -17,3 +17,9 @@ def project(tmp_path: Path) -> Iterator[Project]:
     project = small_project.make(tmp_path / "project", tmp_path / "reports")
     yield project
     project.end()
+
+
+@pytest.fixture
+def verbose(project: Project) -> None:
+    """Give `-v` to every run, for tests that assert on failure blocks, planned changes or the whole confirmation."""
+    project.is_verbose = True

@@ -53,8 +53,7 @@ def test_ctrl_c_ends_the_step_on_every_host_without_waiting(project: Project) ->
     assert started.process.pid is not None
     os.kill(started.process.pid, signal.SIGINT)
     result = started.finish()
-    result.assert_output(2, "INTERRUPTED Run the same command again")
-    assert result.output.count("Z UNKNOWN") == 2, result.output
+    result.assert_output(2, "INTERRUPTED The run is unfinished", "UNKNOWN 20 Touch the others, on b, c")
     assert "Traceback" not in result.output
     found = outcomes(project)
     assert found["test_others[b]"] == found["test_others[c]"] == "interrupted"

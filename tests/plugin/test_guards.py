@@ -113,7 +113,7 @@ def test_a_run_whose_steps_are_all_skipped_fails(project: Project, args: tuple[s
 
 
 def test_a_plan_may_select_a_subset(project: Project) -> None:
-    result = project.run("--plan", "-k", "survivor")
+    result = project.run("--plan", "-v", "-k", "survivor")
     result.assert_output(0, "plan", "touch /30", "Nothing was changed")
     assert "touch /20" not in result.output
     assert project.applied == []
@@ -137,7 +137,7 @@ def test_other_tests_are_left_alone() -> None:
     assert " PASSED " in result.output
     assert "%]" in result.output
     assert "verdict" not in result.output.splitlines()[-1]
-    assert "cluster  " not in result.output
+    assert "verdict  " not in result.output
     assert sorted((ROOT / "reports").glob("*/*")) == before
 
 

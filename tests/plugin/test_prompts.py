@@ -102,7 +102,7 @@ def test_a_passphrase_is_asked_for_once_and_only_for_the_key_that_is_needed(home
     prompt = f"Passphrase for {key}: \r\n"
     assert result.output.startswith(f"{prompt}Wrong passphrase. {prompt}"), result.output
     assert result.output.count("Passphrase for") == 2
-    assert all(REACHED in part for part in result.flat.split("cluster test:")), result.output
+    assert all(REACHED in part for part in result.flat.split("Cluster test has")), result.output
     assert_not_recorded(PASSPHRASE, result, home)
 
 

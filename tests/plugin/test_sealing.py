@@ -14,6 +14,8 @@ from tests.plugin.command_line import Result
 from tests.plugin.small_project import Project
 from tests.unit.audit.sealed_runs import allow, make_key
 
+pytestmark = pytest.mark.usefixtures("verbose")
+
 FAILING = """
 import requorum.{module} as module
 def fail(*arguments, **options):

@@ -38,9 +38,9 @@ while len(list(here.glob("*.began"))) < 2:
     assert time.monotonic() < deadline
     time.sleep(0.01)"""
     result = run(CHECKS, f"--inventory={tmp_path}", f"--reports={reports}", **with_hook(tmp_path, meet))
-    result.assert_output(FAILED, "[check-host-unreachable]")
+    result.assert_output(FAILED, "[host-unreachable] a: It is unreachable")
     assert rows(result) == [f"{name} 2 FAILED unproven - - - none" for name in ("prod", "test")]
-    places = [result.output.find(part) for part in ("cluster   prod: ", "/prod/", "cluster   test: ", "/test/")]
+    places = [result.output.find(part) for part in ("Cluster prod has", "/prod/", "Cluster test has", "/test/")]
     assert -1 not in places, result.output
     assert places == sorted(places), result.output
     for name in ("prod", "test"):

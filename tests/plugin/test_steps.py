@@ -264,7 +264,7 @@ def test_a_run_goes_through_its_steps_in_order(project: Project) -> None:
 @pytest.mark.parametrize("args", [("-p", "no:xdist"), ("-n3",)], ids=["plain", "n3"])
 def test_step_lines_are_complete_in_order_and_without_colour(project: Project, args: tuple[str, ...]) -> None:
     """Also in a file and with workers, no lines are interleaved or truncated."""
-    result = project.run(*args)
+    result = project.run("-v", *args)
     assert result.exit == 0, result.output
     assert "\x1b" not in result.output
     lines = [line for line in result.output.splitlines() if re.match(r"\d\d:\d\d:\d\dZ", line)]
@@ -275,7 +275,7 @@ def test_step_lines_are_complete_in_order_and_without_colour(project: Project, a
 
 
 def test_a_failing_precondition_says_what_where_and_what_next(project: Project) -> None:
-    result = project.run(at_10_bastion="precondition")
+    result = project.run("-v", at_10_bastion="precondition")
     result.assert_output(
         6, "The precondition failed on the control node", "expected: the verdict allows a recovery",
         "found:    too few hosts", "This step changed nothing. This run has changed nothing so far.",
@@ -307,12 +307,12 @@ def test_the_point_of_no_return_is_announced_when_its_action_starts(
 def test_plan_shows_the_point_of_no_return_and_preconditions_does_not(
     project: Project, mode: str, expected: int
 ) -> None:
-    result = project.run(mode)
+    result = project.run("-v", mode)
     assert result.flat.count("Point of no return: the old cluster would end here") == expected, result.output
 
 
 def test_a_precondition_that_fails_on_one_host_lets_the_other_hosts_finish(project: Project) -> None:
-    result = project.run(at_20_b="precondition")
+    result = project.run("-v", at_20_b="precondition")
     result.assert_output(
         1, "precondition failed on b", "found:    b is not ready", "next:     make it ready, and run again"
     )
@@ -320,7 +320,7 @@ def test_a_precondition_that_fails_on_one_host_lets_the_other_hosts_finish(proje
 
 
 def test_a_failing_postcondition_says_that_the_step_changed_something(project: Project) -> None:
-    result = project.run(at_30_a="postcondition")
+    result = project.run("-v", at_30_a="postcondition")
     result.assert_output(
         1, "postcondition failed on a", "expected: it is touched", "found:    it is gone again",
         "This step applied its changes, but the result is not as required. This run has applied 3 changes.",
@@ -330,7 +330,7 @@ def test_a_failing_postcondition_says_that_the_step_changed_something(project: P
 
 @pytest.mark.parametrize("fault", ["failed", "unknown"])
 def test_an_unfinished_action_leaves_an_unknown_state(project: Project, fault: str) -> None:
-    result = project.run(at_30_a=fault)
+    result = project.run("-v", at_30_a=fault)
     result.assert_output(1, "action failed on a", "touch /30", "The state is UNKNOWN", "run the same command again")
     assert [record.result for record in project.records(ChangeEnded)] == ["done", "done", fault]
     assert project.applied == ["20 b", "20 c"]
@@ -380,7 +380,7 @@ def test_a_full_disk_stops_before_the_change(project: Project) -> None:
     if mounted.returncode != 0:
         pytest.skip(f"a small file system cannot be mounted here: {mounted.stderr!r}")
     try:
-        result = project.run(at_30_a="full")
+        result = project.run("-v", at_30_a="full")
     finally:
         subprocess.run(["umount", "-l", str(project.reports)], check=True)
     assert project.applied == ["20 b", "20 c"]

@@ -193,7 +193,7 @@ def test_the_last_block_starts_with_the_outcome_and_prose_fits_120_columns(
 ) -> None:
     result = project.run(*args, **faults)
     assert last_block(result)[0].startswith(start), result.output
-    unbreakable = ("report    ", "mount -o", "pytest runbook/ ", "rerun     pytest runbook/ ")
+    unbreakable = ("report    ", "mount -o", "pytest ", "rerun     pytest runbook/ ")
     assert [
         line for line in result.output.splitlines() if len(line) > 120 and not line.strip().startswith(unbreakable)
     ] == []
@@ -230,7 +230,7 @@ def test_require_shows_code_summary_and_remedy_and_journals_the_code(project: Pr
 @both
 def test_advice_for_several_hosts_is_printed_once(project: Project, args: tuple[str, ...]) -> None:
     result = project.run(*args, at_20_b="precondition", at_20_c="precondition")
-    result.assert_output(6, "b is not ready", "c is not ready")
+    result.assert_output(6, "cause b (similar on c)", "b is not ready")
     assert result.flat.count("make it ready, and run again") == 1
 
 

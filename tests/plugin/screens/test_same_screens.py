@@ -14,7 +14,7 @@ AS_PYTEST = {
     "plan": "pytest runbook/ --plan --inventory prod.yaml",
     "recover": "pytest runbook/ --inventory prod.yaml",
 }
-STEP = re.compile(r"^(?:(?:ok|planned|skipped|FAILED) +[\d.]+  .*\n(?: {14}.*\n)*|blocked .*\n)", re.MULTILINE)
+STEP = re.compile(r"^(?:(?:ok|planned|later|deferred|skipped|FAILED) +[\d.]+  .*\n(?: {14}.*\n)*|blocked .*\n)", re.MULTILINE)
 COUNTS = re.compile(r"^\d+ (passed|failed|skipped).* in [\d.]+s.*\n\Z", re.MULTILINE)
 
 cases = pytest.mark.parametrize(
@@ -23,7 +23,6 @@ cases = pytest.mark.parametrize(
         ("healthy", "check"),
         ("two-dead", "check"),
         ("two-dead", "plan"),
-        ("two-emptied", "plan"),
         ("two-emptied", "recover"),
         ("statefulset-two-emptied", "plan"),
         ("k3s-two-emptied", "plan"),

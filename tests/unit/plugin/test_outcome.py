@@ -402,7 +402,7 @@ def test_the_final_survey_waits_for_an_election_only_after_a_successful_run(
     )
     leader = controller.Controller.__new__(controller.Controller)
     leader.run, leader._write = run(tmp_path, Verdict.LOST), lambda text, tone="": None
-    leader._status = None
+    leader._status = lambda text: None
     found = leader._final_diagnosis(wait_for_election=wait_for_election)
     assert found is not None
     assert found.verdict is verdict
@@ -418,7 +418,7 @@ def test_ctrl_c_during_the_final_survey_interrupts_the_run(tmp_path: Path, monke
     monkeypatch.setattr(controller.signals, "ignore", lambda: None)
     leader = controller.Controller.__new__(controller.Controller)
     leader.run, leader._write = run(tmp_path, Verdict.LOST), lambda text, tone="": None
-    leader._status = None
+    leader._status = lambda text: None
     leader._stopped = False
     assert leader._final_diagnosis(wait_for_election=False) is None
     assert leader._stopped
