@@ -30,6 +30,7 @@ from requorum.plugin.cluster import Console, ManagedCluster
 from requorum.plugin.output.confirm import EarlyResults, check_version
 from requorum.plugin.output.layout import labelled
 from requorum.plugin.output.survey import reporting_progress
+from requorum.plugin.site.pending import PendingSteps
 from requorum.plugin.site.trial import Trial
 from requorum.plugin.steps.definition import SiteRoles, Step
 from requorum.plugin.steps.failure import Failure
@@ -122,6 +123,9 @@ class HostCluster(ManagedCluster[Run]):
         if self.run.request.run_step:
             trial = Trial(self.run)
             return Descriptions([trial], [trial], trial)
+        if self.run.diagnosis and self.run.has_only_pending_steps:
+            pending = PendingSteps(self.run)
+            return Descriptions([pending], [pending], pending)
         procedures = Procedures(self.run)
         ordinary = Descriptions(procedures.all, procedures.active, procedures.leading)
         return describe_defragmentation(self.run) or ordinary

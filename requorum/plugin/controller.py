@@ -45,6 +45,7 @@ from requorum.plugin.screens.names import HostNames
 from requorum.plugin.screens.next_step import Stop, with_next_step
 from requorum.plugin.screens.problems import show_problems
 from requorum.plugin.screens.state import show_state
+from requorum.plugin.site.pending import find_pending
 from requorum.plugin.site.skipping import admit_sites
 from requorum.plugin.steps.failure import failure_block
 from requorum.remote import RemoteError
@@ -167,6 +168,8 @@ class Controller(StepRunner):
             surveyed = "pods" if run.inventory.kind == "statefulset" else "hosts"
             self._write(f"With an inventory, --collect-only surveys the {surveyed} to choose the steps.")
         self.cluster.examine(self._console, may_change=may_change)
+        if self.sites:
+            run.pending_steps = find_pending(run, self.sites.has_step)
         if run.acts:
             run.place_copies(hooks_of(run).count_fetched_bytes())
         self._show_survey()

@@ -18,7 +18,7 @@ from typing import IO, Any, TypeVar
 
 from requorum import __version__
 from requorum.audit.journal.file import Journal, utc_now
-from requorum.audit.journal.records import INVENTORY_COPY, Checkpoint, Mode, ProbeWritten, VerdictGiven
+from requorum.audit.journal.records import INVENTORY_COPY, Checkpoint, Mode, PlannedStep, ProbeWritten, VerdictGiven
 from requorum.audit.journal.records import Run as RunRecord
 from requorum.common.fetched import POINTER, CopyPlaces
 from requorum.common.request import Request
@@ -95,6 +95,8 @@ class BaseRun(ABC):
     """What the operator has asked for. Its flags are those that `inventory` has when the run is created."""
     places: CopyPlaces | None = None
     """Where the fetched copies go, once `place_copies` has chosen that."""
+    pending_steps: tuple[PlannedStep, ...] = ()
+    """The site steps that earlier runs of the recovery have left pending."""
 
     @classmethod
     def create(
@@ -211,7 +213,19 @@ class BaseRun(ABC):
         """There is something to do, and nothing prevents it."""
         if self.request.run_step:
             return self.current_diagnosis.verdict is Verdict.HEALTHY and self.current_diagnosis.may_continue
-        return (self.current_diagnosis.rollback or self.current_diagnosis).acts
+        return (self.current_diagnosis.rollback or self.current_diagnosis).acts or self.has_only_pending_steps
+
+    @property
+    def is_idle(self) -> bool:
+        """The shipped steps have nothing to change and nothing to refuse."""
+        diagnosis = self.current_diagnosis
+        if diagnosis.rollback:
+            return not (diagnosis.rollback.hosts or diagnosis.rollback.problems)
+        return diagnosis.verdict is Verdict.HEALTHY and diagnosis.may_continue
+
+    @property
+    def has_only_pending_steps(self) -> bool:
+        return bool(self.pending_steps) and self.mode != "checks" and self.is_idle
 
     @property
     def gives_all_clear(self) -> bool:

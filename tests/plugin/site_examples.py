@@ -1,14 +1,18 @@
-"""The examples of docs/guides/extend.md, and a local HTTP server that receives the notification."""
+"""The examples of docs/guides/extend.md, and strict fakes of the pager and the Alertmanager that they call."""
 
 from __future__ import annotations
 
 import json
 import re
 import threading
+import uuid
 from collections.abc import Iterator
 from contextlib import contextmanager
+from dataclasses import dataclass, field
+from datetime import datetime
 from http.server import BaseHTTPRequestHandler, HTTPServer
 from pathlib import Path
+from typing import Any
 
 PAGE = Path(__file__).parents[2] / "docs/guides/extend.md"
 
@@ -22,22 +26,70 @@ def write_examples(directory: Path) -> None:
         (directory / path).write_text(source)
 
 
+@dataclass
+class Services:
+    """The state of both fakes."""
+
+    variables: dict[str, str] = field(default_factory=dict)
+    """The environment in which the example finds them."""
+    down: set[str] = field(default_factory=set)
+    """Any of "pager" and "alertmanager"."""
+    pages: list[str] = field(default_factory=list)
+    silences: dict[str, str] = field(default_factory=dict)
+    """The state of each silence, by its ID."""
+
+    def answer(self, method: str, path: str, body: Any) -> tuple[int, object]:
+        """Return the status and the body. Raises KeyError, TypeError or ValueError for a malformed request."""
+        if ("pager" if path == "/pager/hook" else "alertmanager") in self.down:
+            return 503, "down"
+        if (method, path) == ("POST", "/pager/hook"):
+            self.pages.append(body["text"])
+            return 200, "ok"
+        if (method, path) == ("POST", "/api/v2/silences"):
+            return self._create_silence(body)
+        silence = path.removeprefix("/api/v2/silence/")
+        if method == "DELETE" and self.silences.get(silence) == "active":
+            self.silences[silence] = "expired"
+            return 200, ""
+        return 404, "not found"
+
+    def _create_silence(self, body: Any) -> tuple[int, object]:
+        start, end = (datetime.fromisoformat(body[key]) for key in ("startsAt", "endsAt"))
+        has_matchers = body["matchers"] and all({"name", "value", "isRegex"} <= set(one) for one in body["matchers"])
+        if not (has_matchers and body["createdBy"] and body["comment"] and start.tzinfo and start < end):
+            return 422, "invalid silence"
+        silence = str(uuid.uuid4())
+        self.silences[silence] = "active"
+        return 200, {"silenceID": silence}
+
+
 @contextmanager
-def webhook(status: int = 204) -> Iterator[tuple[str, list[str]]]:
-    """Yield the server's URL and the messages that it has received."""
-    messages: list[str] = []
+def serving() -> Iterator[Services]:
+    """Serve both fakes on loopback."""
+    services = Services()
 
     class Handler(BaseHTTPRequestHandler):
         def do_POST(self) -> None:
-            messages.append(json.loads(self.rfile.read(int(self.headers["Content-Length"])))["text"])
+            data = self.rfile.read(int(self.headers.get("Content-Length", 0)))
+            try:
+                is_json = self.headers["Content-Type"] == "application/json"
+                status, body = services.answer(self.command, self.path, json.loads(data) if data and is_json else None)
+            except (KeyError, TypeError, ValueError) as error:
+                status, body = 400, repr(error)
             self.send_response(status)
             self.end_headers()
+            self.wfile.write(json.dumps(body).encode())
+
+        def do_DELETE(self) -> None:
+            self.do_POST()
 
     with HTTPServer(("127.0.0.1", 0), Handler) as server:
+        url = f"http://127.0.0.1:{server.server_port}"
+        services.variables = {"PAGER_WEBHOOK": f"{url}/pager/hook", "ALERTMANAGER_URL": url, "no_proxy": "127.0.0.1"}
         thread = threading.Thread(target=server.serve_forever, args=(0.05,))
         thread.start()
         try:
-            yield f"http://127.0.0.1:{server.server_port}/", messages
+            yield services
         finally:
             server.shutdown()
             thread.join()

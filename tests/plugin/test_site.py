@@ -4,13 +4,14 @@ from __future__ import annotations
 
 import json
 import os
+from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 
 from requorum.audit.journal.records import ChangeEnded, ChangeIntended, Confirmed, Planned, StepEnded
 from requorum.audit.report.render import write_all
-from tests.plugin.site_examples import webhook, write_examples
+from tests.plugin.site_examples import Services, serving, write_examples
 from tests.plugin.sites import Sites
 from tests.plugin.small_project import ORDER, Project
 
@@ -59,7 +60,7 @@ def test_the_time_example(sites: Sites, monkeypatch: pytest.MonkeyPatch) -> None
     monkeypatch.setenv("PATH", f"{fake.parent}:{os.environ['PATH']}")
     monkeypatch.setenv("UNREACHABLE", "c")
     sites.check().assert_output(
-        1, "failed on b", "expected: The clock is synchronised", "found: The clock is not synchronised.",
+        1, "FAILED 10.5 The clock is synchronised, on b", "Found: The clock is not synchronised.",
         f"At {sites.base}/site/checks/test_time.py:10",
     )  # fmt: skip
     assert list(sites.outcomes.values()) == ["passed", "failed", "skipped"]
@@ -69,43 +70,73 @@ def test_the_time_example(sites: Sites, monkeypatch: pytest.MonkeyPatch) -> None
 
 
 @pytest.fixture
-def notify(sites: Sites, monkeypatch: pytest.MonkeyPatch) -> None:
+def services(sites: Sites, monkeypatch: pytest.MonkeyPatch) -> Iterator[Services]:
+    """Install the example, with the shipped steps that it names and fakes of everything that it calls."""
     write_examples(sites.base)
     steps = sites.project.folder / "runbook/test_1_all.py"
-    steps.write_text(steps.read_text().replace("def test_survivor", "def test_force_new_cluster"))
-    monkeypatch.setenv("no_proxy", "127.0.0.1")
+    source = steps.read_text() + '\n@step(79, "Finish", on="bastion", when=LOST)\ndef test_remove_marker(): pass\n'
+    names = {
+        "others": "back_up_configuration",
+        "survivor": "force_new_cluster",
+        "joiners": "verify_member",
+        "undo_others": "verify_original_state",
+    }
+    for old, new in names.items():
+        source = source.replace(f"def test_{old}(", f"def test_{new}(")
+    steps.write_text(source)
+    with (sites.project.folder / "inventory.yaml").open("a") as inventory:
+        inventory.write("groups: {shop: [a]}\n")
+    (sites.base / "bin").mkdir()
+    for program in ("systemctl", "shopctl"):
+        (sites.base / "bin" / program).write_text("#!/bin/sh\n")
+        (sites.base / "bin" / program).chmod(0o755)
+    monkeypatch.setenv("PATH", f"{sites.base / 'bin'}:{os.environ['PATH']}")
+    with serving() as services:
+        for name, value in services.variables.items():
+            monkeypatch.setenv(name, value)
+        yield services
 
 
-@pytest.mark.usefixtures("notify")
-def test_the_notify_example(project: Project, monkeypatch: pytest.MonkeyPatch) -> None:
-    with webhook() as (url, messages):
-        monkeypatch.setenv("ONCALL_WEBHOOK", url)
-        project.run("--plan").assert_output(0, "urllib.request.urlopen(request, timeout=10)", "Nothing was changed")
-        assert messages == []
-        project.run("-n2").assert_output(
-            0, "Site step: 29.9 Notify the on-call channel", "--abort does not undo what site steps change."
-        )
-        assert messages == ["Forcing a new etcd cluster from a."]
-    assert [change.host for change in project.records(ChangeIntended)][2:4] == ["bastion", "a"]
+def test_the_shop_example(project: Project, services: Services) -> None:
+    project.run("--preconditions", verdict="healthy").assert_output(0)
+    project.run("--plan", "-v").assert_output(0, "urlopen(Request(", "Nothing was changed")
+    assert (services.pages, services.silences) == ([], {})
+    project.run("-n2").assert_output(0, "29.9 Page the on-call engineer", "--abort does not undo what site steps")
+    assert services.pages == ["Recovering etcd from a."]
+    assert list(services.silences.values()) == ["expired"]
+    hosts = [change.host for change in project.records(ChangeIntended)]
+    assert hosts[2:5] == ["bastion", "bastion", "a"]
 
 
-@pytest.mark.usefixtures("notify")
-def test_a_failed_notification_fails_the_run_but_lets_it_finish(
-    project: Project, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    with webhook(503) as (url, _):
-        monkeypatch.setenv("ONCALL_WEBHOOK", url)
-        project.run().assert_output(1, "503", "Step 29.9 (Notify the on-call channel) on control node.")
-    assert "30 a" in project.applied
+def test_the_example_creates_no_silence_after_the_recovery(project: Project, services: Services) -> None:
+    services.down.add("alertmanager")
+    project.run().assert_output(1, "503", "Silence the shop's alert")
+    assert project.applied == ORDER
+    services.down.clear()
+    project.run(verdict="healthy").assert_output(0, "The recovery has already ended.")
+    assert services.silences == {}
 
 
-@pytest.mark.usefixtures("notify")
-def test_a_failed_site_step_stops_the_recovery(sites: Sites, project: Project, monkeypatch: pytest.MonkeyPatch) -> None:
-    example = sites.base / "site/runbook/test_notify.py"
+def test_the_example_removes_its_silence_on_abort(sites: Sites, project: Project, services: Services) -> None:
+    project.run(at_30_a="cut before").assert_output(2)
+    assert list(services.silences.values()) == ["active"]
+    with (project.folder / "conftest.py").open("a") as conftest:
+        conftest.write(f"inspection._continued = lambda run: {{{sites.run_directory.name!r}: 'ada@desk'}}\n")
+    project.run("--abort").assert_output(0)
+    assert list(services.silences.values()) == ["expired"]
+
+
+def test_trials_of_the_example_share_their_memory(project: Project, services: Services) -> None:
+    for name in ("silence", "remove_silence") * 2:
+        project.run(f"--run-step={name}", verdict="healthy").assert_output(0)
+    assert list(services.silences.values()) == ["expired", "expired"]
+
+
+def test_a_failed_site_step_stops_the_recovery(sites: Sites, project: Project, services: Services) -> None:
+    example = sites.base / "site/runbook/test_shop.py"
     example.write_text(example.read_text().replace(", blocks=False", ""))
-    with webhook(503) as (url, _):
-        monkeypatch.setenv("ONCALL_WEBHOOK", url)
-        project.run().assert_output(1, "The action failed on the control node", "503", "test_notify.py:17", "UNKNOWN")
+    services.down.add("pager")
+    project.run().assert_output(1, "503", "test_shop.py:12", "UNKNOWN")
     assert project.applied == ["20 b", "20 c"]
     assert project.records(ChangeEnded)[-1].result == "failed"
 

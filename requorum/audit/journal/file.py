@@ -28,13 +28,14 @@ from requorum.audit.journal.records import (
     Confirmed,
     Ended,
     Record,
+    Remembered,
     StepEnded,
 )
 from requorum.common.environment_secrets import hide_environment
 from requorum.common.parsing.urls import without_credentials
 from requorum.common.times import journal_time
 
-SYNCED = (Confirmed, ChangeIntended, ChangeEnded, StepEnded, Ended)
+SYNCED = (Confirmed, ChangeIntended, ChangeEnded, Remembered, StepEnded, Ended)
 """Records that are synced to disk, with all earlier ones, before `add` returns. Others are written back later."""
 START = "0" * 64
 """The previous hash of the first record."""

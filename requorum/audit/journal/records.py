@@ -6,7 +6,7 @@ shows it, such as ``test_fence[etcd-1.example.com]``; it is empty outside of ste
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import ClassVar, Literal, get_args
 
 from requorum.common.rescued import Rescued
@@ -442,6 +442,39 @@ class Planned:
     steps: tuple[PlannedStep, ...]
 
 
+@dataclass
+class SiteHistory:
+    """What the site steps have left in the earlier runs of a recovery. A run with site steps records it before them."""
+
+    kind: ClassVar[str] = "site-history"
+    verdict: str = ""
+    """That of the first run."""
+    recoveries: tuple[str, ...] = ()
+    """The recovery IDs of those runs. A rejoin has its own, and so has an attempt that wrote no marker."""
+    has_begun: bool = False
+    """A shipped step has changed a host."""
+    missing: tuple[str, ...] = ()
+    """The hosts that the last successful run has left out."""
+    pending: dict[str, tuple[PlannedStep, ...]] = field(default_factory=dict)
+    """The steps that have neither passed nor been skipped, by the mode that runs them."""
+    done: dict[str, str] = field(default_factory=dict)
+    """The IDs of the steps that `once=True` does not repeat, each with the reason."""
+    memory: dict[str, str] = field(default_factory=dict)
+    """The latest `Remembered.value` of each name."""
+
+
+@dataclass(frozen=True)
+class Remembered:
+    """A site step has changed its fixture `memory`."""
+
+    kind: ClassVar[str] = "remembered"
+    step: str
+    host: str
+    name: str
+    value: str
+    """In JSON; empty if the name was deleted."""
+
+
 @dataclass(frozen=True)
 class StepBegan:
     kind: ClassVar[str] = "step-began"
@@ -774,6 +807,8 @@ Record = (
     | RunOutline
     | PlanRecorded
     | Planned
+    | SiteHistory
+    | Remembered
     | StepBegan
     | StepEnded
     | PhaseBegan

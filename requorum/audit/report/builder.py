@@ -87,6 +87,9 @@ class _Step:
                 full = f" Run {record.found_by} found it unreachable." if record.found_by else ""
                 text = f"{record.host} has not responded to SSH for {record.seconds:.1f} s of this run.{full}"
                 events.append(NoteReport(entry.at, record.host, text, ""))
+            case records.Remembered():
+                text = f"was set to {record.value}" if record.value else "was deleted"
+                events.append(NoteReport(entry.at, record.host, f"memory[{record.name!r}] {text}.", ""))
             case records.Attached():
                 events.append(AttachmentReport(entry.at, record))
             case records.SectionBegan():
@@ -177,7 +180,7 @@ class _Builder:
                 report.confirmation = Timed(entry.at, record)
             case records.RunOutline():
                 report.earlier += (record,)
-            case records.Planned() | records.PlanRecorded() | records.FetchPending():
+            case records.Planned() | records.PlanRecorded() | records.FetchPending() | records.SiteHistory():
                 pass  # the plan has been read already, and a fetch shows only once it is verified
             case records.StepBegan():
                 step = self._step(record.step).report

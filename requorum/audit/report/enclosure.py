@@ -64,7 +64,7 @@ def enclose_earlier_runs(directory: Path) -> None:
         return
     fresh = directory / f"{EARLIER_RUNS}.new"
     try:
-        for source in _find_earlier_runs(directory):
+        for source in find_earlier_runs(directory):
             _copy_evidence(source, fresh / source.name)
         if fresh.exists():
             fresh.rename(directory / EARLIER_RUNS)
@@ -77,7 +77,7 @@ def read_enclosed_runs(directory: Path) -> tuple[EnclosedRun, ...]:
     return tuple(_read_copy(journal.parent) for journal in sorted(directory.glob(f"{EARLIER_RUNS}/*/{JOURNAL}")))
 
 
-def _find_earlier_runs(own: Path) -> list[Path]:
+def find_earlier_runs(own: Path) -> list[Path]:
     """Return the directories of the incident's earlier runs, the latest first."""
     # A run whose own directory is gone may still be enclosed in another.
     journals = (*sorted(own.parent.glob(f"*/{EARLIER_RUNS}/*/{JOURNAL}")), *own.parent.glob(f"*/{JOURNAL}"))

@@ -20,7 +20,7 @@ def log_in(run: Run, step: Step, host: str) -> None:
     All such hosts of the step are dialled at once, so that those that are down cost one timeout together.
     """
     logins = run.resource(_Logins, lambda _: _Logins())
-    for name in run.hosts(step.on):
+    for name in (host, *run.hosts(step.on)):  # A pending step may be on a host that has left its group.
         if name in run.inventory.group_host_names and (step, name) not in logins:
             logins[step, name] = start_daemon(run.remotes[name].connect)
     with precondition("Requorum can log in to the host"):

@@ -23,7 +23,8 @@ def targets(run: Run, step: Step) -> list[object]:
         return []
     applies = Procedures(run).leading.selects(step.when)
     if run.mode != "checks":
-        if not applies or not (run.acts or step.on == Role.CONTROL_NODE):
+        acts = run.acts and not run.has_only_pending_steps
+        if not applies or not (acts or step.on == Role.CONTROL_NODE):
             return []
         return [*run.hosts(step.on), *find_late_hosts(run, step)]
     reason = missing_quorum(run, step.when)

@@ -46,6 +46,7 @@ from requorum.run.earlier_runs import outline_earlier_runs, read_earlier_flags
 from requorum.run.performance.assessment import add_performance
 from requorum.run.performance.findings import Performance, Relief
 from requorum.run.performance.procedure import describe_defragmentation
+from requorum.run.site_history import history_of, list_pending, recall_history
 from requorum.run.unknown import UnreachableHost
 from requorum.run.verdict import Verdict
 
@@ -377,6 +378,11 @@ def record_survey(run: Run) -> None:
         state = member_state(facts)
         run.journal.add(HostSurveyed(name, is_reached, describe_host(facts), state, is_without_member, data))
     continued = _continued(run) if run.changes or run.mode == "plan" else {}  # A plan states the same loss.
+    if run.inventory.steps:
+        history = run.local_state.put(recall_history(run, _continued(run)))
+        if list_pending(run) and run.is_idle and run.mode != "checks":  # No marker is left of that recovery.
+            run.recovery = history.recoveries[-1]
+            continued = {run.recovery: ""}
     outlines = outline_earlier_runs(run.folder, continued)
     if outlines:
         run.diagnosis = replace(
@@ -386,6 +392,8 @@ def record_survey(run: Run) -> None:
     if run.changes:
         for outline in outlines:
             run.journal.add(outline)
+        if run.inventory.steps:
+            run.journal.add(history_of(run))
         diagnosis = run.current_diagnosis
         if not continued and (store := describe_store(run.reached, "" if diagnosis.restore else diagnosis.survivor)):
             run.journal.add(store)

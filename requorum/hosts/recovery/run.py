@@ -282,7 +282,8 @@ class Run(BaseRun):
 
     def adopt_recovery(self) -> None:
         """Continue the newest recovery that has a marker in the survey, or else begin one."""
-        self.recovery = max((f.marker.recovery for f in self.reached.values() if f.marker), default=self.name)
+        unmarked = self.recovery if self.pending_steps else self.name  # Pending site steps outlast the markers.
+        self.recovery = max((f.marker.recovery for f in self.reached.values() if f.marker), default=unmarked)
 
     def inspect_hosts(self) -> None:
         """Survey every host. A host that has not responded yet counts as unreachable, until `finish_dials`."""

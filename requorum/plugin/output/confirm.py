@@ -20,12 +20,14 @@ from requorum.plugin.output.screen import Write
 from requorum.plugin.run_hooks import hooks_of
 from requorum.plugin.screens.plan import show_plan
 from requorum.plugin.signals import STOP_SIGNALS, ignore_hang_up
-from requorum.plugin.site.names import describe_skip
+from requorum.plugin.site.names import StepName, describe_skip
+from requorum.plugin.site.pending import describe_pending
 from requorum.plugin.steps.definition import Step
 from requorum.plugin.steps.failure import Failure
 from requorum.remote.errors import AdvisedError
 from requorum.run.base_run import BaseRun
 from requorum.run.description import DATA_LOSS, NOT_BINDING, Item
+from requorum.run.site_history import history_of
 
 FRESH_SECONDS = 5.0
 """For this long a survey counts as current, unless another run has been on the hosts."""
@@ -92,6 +94,13 @@ def _binding_consequences(run: BaseRun) -> list[Item]:
 def _items(run: BaseRun) -> Iterator[Item]:
     """Yield what the procedures, the platforms and the site steps will do, and what can be undone."""
     procedures = cluster_of(run).procedures
+    skipped = run.inventory.decisions.skip_step
+    pending = [step for step in run.pending_steps if not StepName.parse(step.step).find_skip(skipped)]
+    yield from (("Pending", line) for line in describe_pending(pending))
+    skips = [("Skipped", f"{describe_skip(given)}, because of `--skip-step`.") for given in skipped]
+    if run.has_only_pending_steps:
+        yield from skips
+        return
     defined = sorted(run.local_state.get(SiteSteps) or (), key=lambda step: step.number)
     steps = [step for step in defined if procedures.leading.selects(step.when) and (not step.on or run.hosts(step.on))]
     for procedure in procedures.active:
@@ -101,9 +110,12 @@ def _items(run: BaseRun) -> Iterator[Item]:
     yield from hooks_of(run).describe_commands()
     yield from hooks_of(run).describe_client_changes()
     yield from procedures.leading.exceptions()
-    yield from (("Site step", f"{step.number} {step.title}") for step in steps)
-    for given in run.inventory.decisions.skip_step:
-        yield "Skipped", f"{describe_skip(given)}, because of `--skip-step`."
+    listed = {(step.number, step.title) for step in pending}
+    for step in steps:
+        if (step.number, step.title) not in listed:
+            remark = ", unless an earlier run has done it" if step.once and history_of(run).done else ""
+            yield "Site step", f"{step.number} {step.title}{remark}"
+    yield from skips
     if steps and not procedures.leading.terms.is_rollback:
         yield "", f"{invocation.name('abort')} does not undo what site steps change."
     for procedure in procedures.active:

@@ -116,7 +116,7 @@ class Approval:
                 [f"{began} This one is {approved.sha256[:12]}."],
                 f"Resume with that plan. It is the {plan_file.NAME} in the directory of each run under it.\n{_WITHOUT}",
             )
-        is_resumed = bool(in_force) or hooks_of(run).is_finishing(approved.sha256)
+        is_resumed = bool(in_force) or run.has_only_pending_steps or hooks_of(run).is_finishing(approved.sha256)
         differences = self._differences(approved, sites, is_resumed=is_resumed)
         if differences and is_resumed:
             self._refuse(approved, differences, f"Undo the difference, then run the same command again.\n{_WITHOUT}")

@@ -20,6 +20,7 @@ from requorum.plugin.output.readiness import Readiness
 from requorum.plugin.screens.choice import is_short
 from requorum.plugin.screens.names import HostNames
 from requorum.plugin.screens.next_step import Stop, describe_precautions, rank_problems
+from requorum.plugin.site.pending import describe_pending
 from requorum.plugin.steps.failure import EFFECTS
 from requorum.run.base_run import BaseRun
 from requorum.run.diagnosis import Diagnosis
@@ -124,6 +125,8 @@ def _describe_details(ending: Ending) -> list[str]:
         skipped = [(step, reason) for step, reason in ending.total.skipped if reason != NO_CERTIFICATES]
         if not ended.awaits:
             lines += _describe_skipped(skipped)
+    if run.mode == "checks" and run.pending_steps:
+        lines.append(labelled("pending", *describe_pending(run.pending_steps)))
     if run.diagnosis is None:
         return lines
     if run.checks_readiness or (run.mode == "preconditions" and run.acts):

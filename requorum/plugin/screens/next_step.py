@@ -98,6 +98,8 @@ def _follow_success(run: BaseRun, ended: Ended) -> NextStep:
         if run.acts:
             return NextStep("To carry this out, run:", invocation.command("recovery"))
         return NextStep(lines(*ended.by_hand))  # Requorum does not change k3s, and lists the commands instead.
+    if run.mode == "checks" and run.pending_steps:
+        return NextStep("To run the site steps that the last recovery has left pending:", invocation.plain("recovery"))
     if run.mode == "checks" or (terms.is_rollback and not run.acts):
         return NextStep()
     if terms.is_rollback:

@@ -22,12 +22,14 @@ from requorum.plugin.outcome import UNCHANGED
 from requorum.plugin.site.directories import Site, load_sites
 from requorum.plugin.site.errors import SITE_ERRORS, describe_error, locate_error
 from requorum.plugin.site.fixtures import HOST_PARAMETER
-from requorum.plugin.site.names import CONFTEST, StepName, offer_skip
-from requorum.plugin.site.nodes import key_of, site_node, site_of, site_step_of, without_separators
+from requorum.plugin.site.names import CONFTEST, StepName, is_file_named, offer_skip
+from requorum.plugin.site.nodes import key_of, site_node, site_of, site_step_id, site_step_of, without_separators
+from requorum.plugin.site.pending import find_pending_hosts
 from requorum.plugin.site.placement import BY_FIXTURES, Shipped, is_plain
 from requorum.plugin.state import current_run
 from requorum.plugin.steps.definition import ATTRIBUTE, SiteRoles
 from requorum.run.base_run import BaseRun
+from requorum.run.site_history import history_of
 
 NOWHERE = "nowhere"
 """The placeholder host of a step whose role has no hosts. Such an item is deselected."""
@@ -75,6 +77,10 @@ class SiteCollection:
     @property
     def step_names(self) -> list[StepName]:
         return [name for site in self.sites for name in site.step_names]
+
+    def has_step(self, name: StepName) -> bool:
+        """Return whether a step exists. One in a file that cannot be imported is taken to."""
+        return any(name in site.step_names or is_file_named(name.file, site.faults) for site in self.inspected)
 
     def name_steps(self, ids: Collection[str]) -> tuple[str, ...]:
         """Return the values of `--skip-step` for these steps; none if one of them is a shipped step."""
@@ -208,6 +214,19 @@ class SiteCollection:
         if given := name.find_skip(run.inventory.decisions.skip_step):
             pytest.skip(f"An earlier run of this recovery was given `--skip-step {given}`.")
 
+    @pytest.hookimpl(specname="pytest_runtest_setup", tryfirst=True)
+    def pytest_skip_repetition(self, item: pytest.Function) -> None:
+        """Skip a step that an earlier run has done, if it is not to be repeated."""
+        run = current_run(item.config)
+        step = site_step_of(item)
+        if step is None or run.checks_readiness:
+            return
+        step_id = site_step_id(item.nodeid)
+        if step.once and (reason := history_of(run).done.get(step_id)):
+            pytest.skip(reason)
+        if run.has_only_pending_steps and all(pending.step != step_id for pending in run.pending_steps):
+            pytest.skip("It is not pending with these parameters.")
+
     def parametrize(self, metafunc: pytest.Metafunc, run: BaseRun) -> None:
         """Complete a site test's step with its default role, and give the test its hosts."""
         step = site_step_of(metafunc.definition)
@@ -216,15 +235,21 @@ class SiteCollection:
         if step.on == BY_FIXTURES:
             roles = (role for fixture, role in self._roles.by_fixture.items() if fixture in metafunc.fixturenames)
             step = replace(step, on=next(roles, self._roles.default))
-        setattr(metafunc.function, ATTRIBUTE, step)
         hosts: Sequence[object]
         if run.request.run_step:
             name = StepName.parse(metafunc.definition.nodeid)
             hosts = run.hosts(step.on) if any(map(name.is_called, run.request.run_step)) else ()
+        elif run.has_only_pending_steps:
+            hosts = ()
         elif run.acts or run.mode in ("checks", "preconditions"):
             hosts = cluster_of(run).targets(replace(step, needs_login=False))
         else:  # nothing was confirmed, so not even a step on the control node may run
             hosts = ()
+        if run.acts and (pending := find_pending_hosts(run, StepName.parse(metafunc.definition.nodeid))):
+            if not hosts and not run.has_only_pending_steps:
+                step = replace(step, blocks=False)  # What it guards is not part of this run.
+            hosts = list(dict.fromkeys([*hosts, *pending]))
+        setattr(metafunc.function, ATTRIBUTE, step)
         hosts = hosts or (NOWHERE,)
         ids = [f"<host {index}>" for index in range(len(hosts))]
         metafunc.parametrize(HOST_PARAMETER, hosts, indirect=True, ids=ids, scope="module")

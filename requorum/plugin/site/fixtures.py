@@ -6,6 +6,7 @@ import pytest
 
 from requorum.plugin.cluster import cluster_of
 from requorum.plugin.run_hooks import hooks_of
+from requorum.plugin.site.memory import Memory
 from requorum.plugin.state import current_run
 from requorum.plugin.steps.step import skip
 from requorum.remote.testinfra import TestinfraHost
@@ -19,7 +20,10 @@ HOST_PARAMETER = "requorum_host"
 def requorum_host(request: pytest.FixtureRequest) -> str:
     """The name of the test's host. The test is skipped if the survey did not reach it."""
     name = str(request.param)
-    reason = hooks_of(current_run(request.config)).prepare_site_test(name)
+    run = current_run(request.config)
+    reason = hooks_of(run).prepare_site_test(name)
+    if reason and run.has_only_pending_steps:
+        pytest.fail(reason)  # A skip would close the step.
     if reason:
         skip(reason)
     return name
@@ -37,3 +41,9 @@ def host(request: pytest.FixtureRequest, requorum_host: str) -> TestinfraHost:
     run = current_run(request.config)
     made: TestinfraHost = cluster_of(run).host_type(run, requorum_host)
     return made
+
+
+@pytest.fixture(scope="session")
+def memory(request: pytest.FixtureRequest) -> Memory:
+    """The values that all site steps and all runs of the recovery share."""
+    return Memory(current_run(request.config))

@@ -70,6 +70,7 @@ class Shipped:
             destructive=False,  # that would announce the cluster's point of no return
             blocks=declared.blocks,
             survivor_first=declared.survivor_first,
+            once=declared.once,
         )
 
     def _named(self, given: object) -> Step:

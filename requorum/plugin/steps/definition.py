@@ -30,6 +30,7 @@ class Step:
     needs_login: bool = True
     name: str = ""
     """The function of a shipped step, by which the library knows it. A site step has no name here."""
+    once: bool = False
 
     @property
     def position(self) -> tuple[float, bool]:
@@ -50,6 +51,7 @@ class Declaration:
     parallel: bool = False
     blocks: bool = True
     survivor_first: bool = False
+    once: bool = False
 
 
 @dataclass(frozen=True)

@@ -77,6 +77,7 @@ def step(
     destructive: bool = False,
     blocks: bool = True,
     survivor_first: bool = False,
+    once: bool = False,
     stage: str = "",
     read_only: bool = False,
     needs_login: bool = True,
@@ -96,6 +97,7 @@ def step(
         destructive: its action cannot be undone.
         blocks: a failure blocks the later steps. If false, the run continues and ends as failed.
         survivor_first: finish on the survivor before starting on the other hosts.
+        once: after this site step has passed on a host, no later run of the same recovery repeats it there.
         stage: its heading in the report, for a shipped step outside the numbered files that may be the first of a stage.
         read_only: a shipped step that changes nothing, so it may run before the confirmation. Annotate its fixtures.
         needs_login: leave this shipped step out of a run that starts members without etcd's credentials.
@@ -111,7 +113,7 @@ def step(
         position = cast("float | None", number)
 
     def decorate(function: Function) -> Function:
-        declared = Declaration(position, title, before, after, on, when, parallel, blocks, survivor_first)
+        declared = Declaration(position, title, before, after, on, when, parallel, blocks, survivor_first, once)
         setattr(function, DECLARATION, declared)
         if position is not None and title is not None and on is not None and isinstance(when, Collection):
             definition = Step(
