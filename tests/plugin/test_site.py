@@ -169,7 +169,7 @@ class TestGroup:
 def test_once():
     pass
 """)  # fmt: skip
-    sites.check(*args).assert_output(1, "expected: Method (2379)", "failed on b")
+    sites.check(*args).assert_output(1, 'expected: "Method (2379)" succeeds', "failed on b")
     expected = {f"test_each({target})[{host}]": "passed" for target in ("x-1", "(:1)") for host in "abc"}
     expected |= {f"TestGroup::test_method(2379)[{host}]": "failed" if host == "b" else "passed" for host in "abc"}
     assert sites.outcomes == expected | {"test_once[bastion]": "passed"}

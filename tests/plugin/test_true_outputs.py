@@ -46,10 +46,11 @@ def read_junit(path: Path) -> dict[str, tuple[str, str]]:
         (("--preconditions",), {"verdict": "healthy"}, 0, {"passed": 1, "skipped": 2}),
         (("--plan",), {}, 0, {"passed": 1, "skipped": 6}),
         ((), {}, 0, {"passed": 7}),
+        (("--skip-step=page",), {}, 0, {"passed": 6, "skipped": 1}),
         ((), {"at_30_a": "failed"}, 1, {"passed": 4, "failed": 1, "skipped": 2}),
         (("-x",), {"at_30_a": "failed"}, 1, {"passed": 4, "failed": 1, "skipped": 2}),
     ],
-    ids=["preconditions", "healthy", "plan", "recovery", "blocked", "stopped"],
+    ids=["preconditions", "healthy", "plan", "recovery", "skip-step", "blocked", "stopped"],
 )
 def test_junit_and_the_counts_agree_with_allure(
     sites: Sites,
@@ -70,7 +71,7 @@ def test_junit_and_the_counts_agree_with_allure(
         allure = sites.allure(name)
         assert allure["status"] == status
         if status == "skipped":
-            assert allure["statusDetails"]["message"] == message
+            assert allure["statusDetails"]["message"].removeprefix("SKIPPED: ") == message
 
 
 def test_the_steps_after_an_interruption_are_skipped(sites: Sites) -> None:

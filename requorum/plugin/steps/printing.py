@@ -27,6 +27,9 @@ class _CopiedStream:
             current_step().printed.setdefault(self._name, StringIO()).write(text)
         return self._stream.write(text)
 
+    def flush(self) -> None:
+        self._stream.flush()
+
     def __getattr__(self, name: str) -> object:
         return getattr(self._stream, name)
 
