@@ -98,8 +98,8 @@ def test_a_site_step(project: Project, tmp_path: Path, monkeypatch: pytest.Monke
     sites = Sites(project, tmp_path)
     sites.write("site/runbook/test_planted.py", SITE_STEPS)
     junit = tmp_path / "junit.xml"
-    result = project.run(*args, "-rA", f"--junitxml={junit}")
-    assert result.exit == (6 if args else 1), result.output
+    result = project.run(*args, "-v", "-rA", f"--junitxml={junit}")
+    assert result.exit == (0 if args else 1), result.output
     assert len(sites.outcomes) == SITE_STEPS.count("@planted"), result.output
     assert "ValueError was raised" in result.flat
     assert leaks(result.flat, SITE_SECRETS) == []

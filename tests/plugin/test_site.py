@@ -169,7 +169,7 @@ class TestGroup:
 def test_once():
     pass
 """)  # fmt: skip
-    sites.check(*args).assert_output(1, 'expected: "Method (2379)" succeeds', "failed on b")
+    sites.check("-v", *args).assert_output(1, 'expected: "Method (2379)" succeeds', "failed on b")
     expected = {f"test_each({target})[{host}]": "passed" for target in ("x-1", "(:1)") for host in "abc"}
     expected |= {f"TestGroup::test_method(2379)[{host}]": "failed" if host == "b" else "passed" for host in "abc"}
     assert sites.outcomes == expected | {"test_once[bastion]": "passed"}
@@ -312,7 +312,7 @@ def test_change(host):
 def test_an_action_runs_only_in_a_recovery(sites: Sites) -> None:
     sites.write("site/runbook/test_change.py", ACTIONS)
     sites.project.run("--preconditions").assert_output(0, "Nothing was changed")
-    sites.project.run("--plan").assert_output(
+    sites.project.run("--plan", "-v").assert_output(
         0, f"touch '{sites.base}/made by host a'", 'subprocess.run(["touch"', "made-by-python", "Nothing was changed"
     )
     assert list(sites.base.glob("made*")) == []
