@@ -261,6 +261,8 @@ class Barriers:
 
     @pytest.hookimpl(optionalhook=True)
     def pytest_testnodedown(self, node: WorkerController, error: object | None) -> None:
-        """Block all later steps if a worker dies, even an idle one."""
+        """Block all later steps if a worker dies, even an idle one, or has refused the steps that it collected."""
         if error:
             self.block(f"worker {node.gateway.id} died ({error})")
+        elif node.workeroutput["exitstatus"] == pytest.ExitCode.USAGE_ERROR:
+            self.block(f"worker {node.gateway.id} refused the steps")
