@@ -21,7 +21,17 @@ from requorum.inventory.decisions import DecisionError
 from requorum.plugin import options, passwords, signals
 from requorum.plugin.cluster import Console, EarlyChangeError, implementation_for
 from requorum.plugin.evidence import Evidence, loading_renderers
-from requorum.plugin.outcome import RERUN, UNCHANGED, Tally, describe_run_changes, end_of, has_begun, outcome, tally
+from requorum.plugin.outcome import (
+    NONE_CHOSEN,
+    RERUN,
+    UNCHANGED,
+    Tally,
+    describe_run_changes,
+    end_of,
+    has_begun,
+    outcome,
+    tally,
+)
 from requorum.plugin.output.confirm import (
     NotConfirmedError,
     check_version,
@@ -102,7 +112,7 @@ class Controller(StepRunner):
         self._copies = ""
         self._stop = Stop()
         self._evidence = Evidence(config, run, self._write, is_verbose=self._is_verbose)
-        self._has_ended = self._has_shown_ending = False
+        self._has_ended = self._has_shown_state = self._has_shown_ending = False
 
     @property
     def _procedure(self) -> Description[BaseRun]:
@@ -210,6 +220,7 @@ class Controller(StepRunner):
             self.cluster.require_unlocked(self._console)
 
     def _show_survey(self) -> None:
+        self._has_shown_state = True
         for text, tone in show_state(self.run, is_verbose=self._is_verbose):
             self._write(text, tone)
         for item in self._procedure.listing():
@@ -224,6 +235,8 @@ class Controller(StepRunner):
         self._end(self.run.diagnosis, refused=f"{sentence(why)}\nNext: {advice}")
         total = tally(self.run.journal)
         changes = describe_run_changes(self.run.journal) if total.changed or total.unknown else UNCHANGED
+        if self._is_verbose and self._last_record.verdict and not self._has_shown_state:
+            self._write(labelled("verdict", f"{self._last_record.verdict}. {self._last_record.state}"), "bold")
         self._write_ending(changes, total)
         self._has_shown_ending = True
         self._refused = session
@@ -299,10 +312,9 @@ class Controller(StepRunner):
             final = None if self._stopped else self._final_diagnosis(wait_for_election=should_serve)
         if self.run.changes:
             self._copies = self._settle_copies(is_finished=not (self._stopped or session.exitstatus))
-        attached = filter(None, map(failure_of, self._failed))
         stopped_in = [report.nodeid for report in self._cut_short or self._failed]
         site_steps = self.sites.name_steps(stopped_in) if self.sites else ()
-        self._stop = Stop([failure for failure, _ in attached], site_steps=site_steps)
+        self._stop = Stop(list(filter(None, map(failure_of, self._failed))), site_steps=site_steps)
         code = self._end(final, status=int(session.exitstatus))
         if session.exitstatus in (pytest.ExitCode.OK, pytest.ExitCode.TESTS_FAILED, pytest.ExitCode.INTERRUPTED):
             session.exitstatus = code
@@ -437,7 +449,7 @@ class Controller(StepRunner):
         return unique(texts)
 
     def _write_ending(self, answer: str, total: Tally) -> None:
-        if self._is_verbose:
+        if self._is_verbose or self._last_record.exit == NONE_CHOSEN:  # Without a step, the ending has no cause.
             for text in show_problems(self.run, self._stop):
                 self._write(text)
         ending = Ending(

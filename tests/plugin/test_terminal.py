@@ -106,6 +106,23 @@ def test_the_verdict_is_shown_once_and_first(project: Project, args: tuple[str, 
     assert "\nverdict " not in output
 
 
+LATE_ERROR = """
+from requorum.plugin.cluster import EarlyChangeError
+
+def survey_and_fail(run, **_):
+    fake_survey(run)
+    raise EarlyChangeError("b could not be fenced.", "Look at b.")
+
+inspection.examine = survey_and_fail
+"""
+
+
+def test_with_v_a_refusal_within_the_survey_has_its_verdict(project: Project) -> None:
+    with (project.folder / "conftest.py").open("a") as conftest:
+        conftest.write(LATE_ERROR)
+    project.run("-v").assert_output(6, "verdict lost. Cluster small", "cause b could not be fenced.", "next Look at b.")
+
+
 def count_workers(project: Project, *args: str) -> int:
     """Run, and return how many workers xdist has started."""
     hook = 'def pytest_testnodeready(node):\n    open(f"worker-{node.gateway.id}", "w").close()\n'

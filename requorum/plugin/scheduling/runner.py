@@ -78,14 +78,14 @@ def step_id(nodeid: str) -> str:
     return site_step_id(nodeid) if nodeid.startswith(SITE_PREFIX) else nodeid.rpartition("::")[2]
 
 
-def failure_of(report: pytest.TestReport) -> tuple[Failure, str] | None:
-    """Return the failure attached to a report and what the run had changed by then, or None if it has none."""
+def failure_of(report: pytest.TestReport) -> Failure | None:
+    """Return the failure attached to a report, or None if it has none."""
     attached = getattr(report, _FAILURE, None)
     if attached is None:
         return None
     # Safe to unpickle: this process or one of its own workers has made the report.
-    failure, run_changes = pickle.loads(attached)
-    return failure, run_changes
+    failure: Failure = pickle.loads(attached)
+    return failure
 
 
 class StepRunner:
@@ -393,7 +393,7 @@ class StepRunner:
         changed = describe_run_changes(self.run.journal)
         if isinstance(error, StepFailedError):
             block = error.failure.block(changed)
-            setattr(report, _FAILURE, pickle.dumps((error.failure, changed)))
+            setattr(report, _FAILURE, pickle.dumps(error.failure))
             if groups.UNREACHABLE in error.failure.codes:
                 barriers.let_continue(report)
         elif isinstance(error, RemoteError):

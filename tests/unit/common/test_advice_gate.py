@@ -41,6 +41,6 @@ def test_a_flag_that_gives_up_nothing_needs_no_evidence():
 
 def test_the_evidence_reaches_the_controller_from_a_worker():
     problem = Problem("code", "a", "It fails.", LogAdvice("Look."), Decisions(survivor="a"), Evidence.MISSING_DATA)
-    attached = Failure("precondition", "nothing changed", "a", "It works.", problems=(problem,)), "No change."
+    attached = Failure("precondition", "nothing changed", "a", "It works.", problems=(problem,))
     sent = execnet.dumps(pickle.dumps(attached))
     assert runner.failure_of(SimpleNamespace(requorum_failure=execnet.loads(sent))) == attached
