@@ -43,7 +43,7 @@ systemctl daemon-reload
 
 
 def follow_last_command(lab: Lab, screen: Done) -> Done:
-    printed = re.findall(r"^ +pytest (runbook/ .*)$", screen.output, re.MULTILINE)
+    printed = re.findall(r"^(?:rerun)? +pytest (runbook/ .*)$", screen.output, re.MULTILINE)
     assert printed, screen.output
     return finish(lab, [sys.executable, "-m", "pytest", *shlex.split(printed[-1])], PROJECT, environment(), None)
 
