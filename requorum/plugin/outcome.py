@@ -263,6 +263,9 @@ def _unsuccessful(
         return "interrupted", INTERRUPTED, [f"{RERUN} It will inspect the hosts and resume."]
     if failed and run.mode == "checks":
         return "failed", FAILED, ["A check failed.", UNCHANGED]
+    is_only_on_groups = {step.host for step in total.failed} <= set(run.inventory.group_host_names)
+    if total.failed and run.checks_readiness and is_only_on_groups:
+        return "refused", REFUSED, ["The cluster is healthy, but a site step could fail in a recovery.", UNCHANGED]
     if failed and run.checks_readiness:
         return "refused", REFUSED, ["The cluster is healthy, but a recovery could be refused here.", UNCHANGED]
     if failed and not total.changed and not total.unknown:

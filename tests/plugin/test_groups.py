@@ -2,11 +2,16 @@
 
 from __future__ import annotations
 
+import json
+import socket
+from contextlib import ExitStack
 from pathlib import Path
 
 import pytest
 
 from requorum.audit.journal.records import PhaseEnded
+from requorum.audit.report.render import read_report
+from requorum.hosts.recovery.run import GROUP_CONNECT_SECONDS
 from tests.plugin.sites import Sites
 from tests.plugin.small_project import ORDER, Project
 
@@ -128,6 +133,28 @@ def test_an_approved_plan_binds_the_hosts_of_a_group(sites: Sites) -> None:
     inventory = sites.project.folder / "inventory.yaml"
     inventory.write_text(inventory.read_text().replace("web2", "web3"))
     sites.project.run("--plan-file", plan).assert_output(6, "The role of web3")
+
+
+def test_preconditions_report_an_unreachable_host(sites: Sites, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("DOWN", "web1")
+    result = sites.project.start("--preconditions", verdict="healthy").finish()
+    result.assert_output(6, "a site step could fail in a recovery", "[group-host-unreachable] web1")
+
+
+def test_hosts_that_never_answer_cost_one_short_timeout(project: Project, tmp_path: Path) -> None:
+    sites = Sites(project, tmp_path)
+    sites.write("site/runbook/test_shop.py", RESTART)
+    with ExitStack() as listening:
+        hosts = {}
+        for name, address in {"web1": "127.0.0.11", "web2": "127.0.0.12", "web3": "127.0.0.13"}.items():
+            port = listening.enter_context(socket.create_server((address, 0))).getsockname()[1]
+            hosts[name] = {"address": address, "ssh": {"port": port}}
+        append(project.folder / "inventory.yaml", f"groups: {{app: {json.dumps(hosts)}}}\n")
+        assert project.run().exit == 1
+    assert project.applied == ORDER
+    steps = [step for step in read_report(sites.run_directory).steps if step.host in hosts]
+    assert [step.outcome for step in steps] == ["failed"] * 3
+    assert sum(step.seconds or 0 for step in steps) < 2 * GROUP_CONNECT_SECONDS
 
 
 def test_an_unknown_group_is_refused(sites: Sites) -> None:

@@ -59,6 +59,7 @@ def test_only_the_named_step_runs_and_the_reports_call_it_a_trial(sites: Sites) 
     summary = json.loads((sites.run_directory / "summary.json").read_text())
     assert (summary["mode"], summary["class"], summary["point_of_no_return"]) == ("trial", "tried", "")
     assert "a trial of restart, not a recovery" in (sites.run_directory / "report.html").read_text()
+    assert "Point of no return" not in (sites.run_directory / "report.html").read_text()
     assert (sites.run_directory / SEAL).exists()
 
 
@@ -66,6 +67,26 @@ def test_only_the_named_step_runs_and_the_reports_call_it_a_trial(sites: Sites) 
 def test_several_steps_run_in_the_order_of_the_runbook(sites: Sites, args: tuple[str, ...]) -> None:
     assert try_steps(sites, "--run-step=restart", "--run-step=test_silence", *args).exit == 0
     assert list(sites.outcomes) == ["test_silence[bastion]", "test_restart[a]"]
+
+
+def test_tried_steps_share_memory_and_ignore_once(sites: Sites) -> None:
+    steps = """
+@step("Open", before="survivor", once=True)
+def test_open(memory):
+    with action("open it"):
+        memory["ticket"] = "T1"
+
+
+@step("Close", after="survivor", once=True)
+def test_close(memory):
+    with action("close it"):
+        pathlib.Path("BASE/did-close-" + memory.pop("ticket")).touch()
+"""
+    sites.write("site/runbook/test_ticket.py", steps)
+    for _ in range(2):
+        assert try_steps(sites, "--run-step=open", "--run-step=close").exit == 0
+        assert list(sites.outcomes.values()) == ["passed", "passed"]
+    assert done(sites) == ["close-T1"]
 
 
 def test_a_plan_or_a_missing_confirmation_runs_no_action(sites: Sites) -> None:

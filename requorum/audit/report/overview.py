@@ -124,7 +124,7 @@ def _point_of_no_return(report: Report, recovery: Recovery) -> Iterator[Fact]:
         yield Fact(label, "May have been passed", f"{where} Its effect was not verified; the next run will find out.")
     elif not recovery.is_complete and own.found_past_no_return is None and own.result != "aborted":
         yield Fact(label, "unknown", "An earlier run's journal is not available.", "#runs")
-    elif recovery.has_begun(report):
+    elif recovery.has_begun(report) and own.mode != "trial":
         yield Fact(label, "Not passed", report.terms.not_passed)
 
 

@@ -134,7 +134,7 @@ def _describe_details(ending: Ending) -> list[str]:
         lines.append(labelled("total", f"preconditions: {counts}"))
     if ending.is_verbose:
         lines += _describe_totals(ending)
-    shows_no_plan = run.mode != "checks" and not run.acts
+    shows_no_plan = run.mode != "checks" and not run.acts and not run.request.run_step
     if ending.is_verbose:
         shows_no_plan = not (run.acts and run.mode in ("recovery", "plan", "abort"))
     if ended.result == "recovered" or _has_recovered_anyway(ending):
