@@ -175,7 +175,8 @@ def test_past_its_point_of_no_return_a_repair_is_resumed_from_the_marker(project
 
 def test_flags_are_checked_and_recorded(project: Project) -> None:
     project.run("--lost", "127.0.0.2", verdict="lost").assert_output(4, f"Did you mean {name(1)}?")
-    project.run("--plan", "--survivor", "etcd-0", verdict="lost", full="0").assert_output(0, "Decided: `--survivor")
+    planned = project.run("--plan", "-v", "--survivor", "etcd-0", verdict="lost", full="0")
+    planned.assert_output(0, f"`--survivor {name(0)}`")
     assert json.loads(newest(project, "plan.json"))["basis"]["decisions"] == [f"--survivor {name(0)}"]
 
 
