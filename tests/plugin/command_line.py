@@ -9,6 +9,7 @@ from __future__ import annotations
 import contextlib
 import multiprocessing
 import os
+import re
 import select
 import signal
 import subprocess
@@ -54,6 +55,11 @@ class Result:
             assert flatten(part) in self.flat, f"{part!r} is not in\n{self.output}"
         for trace in TRACES:
             assert trace not in self.output, self.output
+
+
+def steps_in(output: str) -> list[str]:
+    """Return the lines of the steps, without their times."""
+    return [" ".join(line.split()) for line in re.findall(r"^[\d:]{8}Z (.*?)(?: \([\d.]+ s\))?$", output, re.MULTILINE)]
 
 
 def environment(**extra: str) -> dict[str, str]:

@@ -14,6 +14,7 @@ from __future__ import annotations
 import json
 import os
 import pty
+import shutil
 import signal
 import sys
 from collections.abc import Callable, Iterator, Mapping
@@ -307,6 +308,12 @@ class Project:
         """Return the newest run's journal records of one kind. The hash chain is verified."""
         newest = max(self.reports.glob("small/*/journal.jsonl"), key=lambda path: path.stat().st_mtime_ns)
         return [entry.record for entry in Journal(newest).entries() if isinstance(entry.record, kind)]
+
+
+def approve(project: Project, *args: str, **faults: str) -> Path:
+    """Make a plan, and return a copy of its file outside the reports."""
+    project.run("--plan", *args, **faults).assert_output(0)
+    return Path(shutil.copy(max(project.reports.glob("small/*/plan.json")), project.folder / "approved.json"))
 
 
 def make(folder: Path, reports: Path) -> Project:

@@ -11,7 +11,7 @@ import pytest
 
 from requorum.audit.journal.records import ChangeEnded, Confirmed, PlanRecorded, StepBegan, StepEnded
 from tests.plugin.sites import Sites
-from tests.plugin.small_project import ORDER, Project
+from tests.plugin.small_project import ORDER, Project, approve
 
 USAGE, REFUSED = 4, 6
 both = pytest.mark.parametrize("args", [(), ("-n2",)], ids=["plain", "n2"])
@@ -22,12 +22,6 @@ def test_tell(host):
     with action("tell them"):
         host.run("touch %s", "{}")
 """
-
-
-def approve(project: Project, *args: str, **faults: str) -> Path:
-    """Make a plan, and return a copy of its file outside the reports."""
-    project.run("--plan", *args, **faults).assert_output(0)
-    return Path(shutil.copy(max(project.reports.glob("small/*/plan.json")), project.folder / "approved.json"))
 
 
 def edit(file: Path, old: str, new: str) -> None:

@@ -10,6 +10,7 @@ from pathlib import Path
 import pytest
 
 from requorum.audit.journal.records import Ended
+from tests.plugin.command_line import steps_in
 from tests.plugin.sites import Sites
 from tests.plugin.small_project import CONFTEST, STEPS, Project
 
@@ -29,10 +30,6 @@ def edit(project: Project, name: str, old: str, new: str) -> None:
     text = (project.folder / name).read_text()
     assert old in text
     (project.folder / name).write_text(text.replace(old, new))
-
-
-def steps_in(output: str) -> list[str]:
-    return [" ".join(line.split()) for line in re.findall(r"^[\d:]{8}Z (.*?)(?: \([\d.]+ s\))?$", output, re.MULTILINE)]
 
 
 @both

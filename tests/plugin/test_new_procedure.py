@@ -121,7 +121,7 @@ Cluster.diagnose_again = lambda cluster, afresh=(): HostDiagnosis(Verdict.HEALTH
 
 
 @pytest.fixture(autouse=True)
-def _add_repair(project: Project) -> None:
+def _add_repair(project: Project, verbose: None) -> None:
     folder = project.folder
     hosts = {name(n): {"address": f"127.0.0.{n + 1}"} for n in range(3)}
     files = {
@@ -157,7 +157,7 @@ def test_a_repair_alone_is_planned_carried_out_and_reported(project: Project) ->
 
 
 def test_a_repair_and_a_recovery_share_one_confirmation(project: Project) -> None:
-    project.run(verdict="lost", full="0").assert_output(0, "RECOVERED", f"repaired Clear the alarm: {name(0)}")
+    project.run(verdict="lost", full="0").assert_output(0, "RECOVERED", "repaired Clear the alarm: etcd-0 ")
     [confirmed] = project.records(Confirmed)
     assert "A new cluster will be forced" in confirmed.text
     assert "The alarm will be cleared." in confirmed.text

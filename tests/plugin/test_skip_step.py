@@ -12,8 +12,7 @@ from requorum.audit.journal.records import Confirmed, Ended, Run, StepEnded
 from tests.plugin import command_line
 from tests.plugin.command_line import Result
 from tests.plugin.sites import Sites
-from tests.plugin.small_project import ORDER, Project
-from tests.plugin.test_approved_plans import approve
+from tests.plugin.small_project import ORDER, Project, approve
 
 PAGER = """
 @pytest.fixture(scope="module")

@@ -347,7 +347,7 @@ def test_preconditions_defers_what_an_earlier_step_establishes(project: Project)
 
 def test_preconditions_checks_every_step_despite_failures(project: Project) -> None:
     result = project.run("--preconditions", at_10_bastion="precondition")
-    result.assert_output(6, "found:    too few hosts")
+    result.assert_output(6, "Found: too few hosts")
     assert [record.outcome for record in project.records(StepEnded)] == ["failed", *["deferred"] * 5]
 
 

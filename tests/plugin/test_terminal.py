@@ -16,9 +16,8 @@ import pytest
 from lab import wait
 from requorum.audit.journal.file import Journal
 from requorum.audit.journal.records import ChangeEnded, Ended, PhaseEnded, Planned, StepBegan, StepEnded
-from tests.plugin.command_line import Result
+from tests.plugin.command_line import Result, steps_in
 from tests.plugin.small_project import STEPS, Project
-from tests.plugin.test_brief import steps_in
 
 both = pytest.mark.parametrize("args", [(), ("-n2",)], ids=["plain", "n2"])
 RESUMES = "The same command inspects the hosts and resumes."

@@ -4,8 +4,10 @@ from __future__ import annotations
 
 import multiprocessing
 import os
+import re
 import shutil
 import sys
+import tempfile
 from pathlib import Path
 from shutil import which
 
@@ -20,6 +22,22 @@ from tests.unit.safeguards.deployments import FAKES
 
 COLUMNS = 100
 OUTPUT = "output.txt"
+VOLATILE = {
+    r"\d{8}T\d{6}Z(-\d+)?": "20270104T104028Z",
+    r"\d+ s ago": "0 s ago",
+    r"bumped by [\d,]+": "bumped by 3,183,762,800,000",
+    r"\d{4}-\d\d-\d\d \d\d:\d\d:\d\d": "2027-01-04 10:40:03",
+}
+
+
+def show(name: str, command: str) -> str:
+    """Return the screen of a command in one of the cases, with constants in place of what differs between runs."""
+    # The lines break in the same places only if the paths in them always have the same length.
+    with tempfile.TemporaryDirectory(dir="/tmp") as directory:
+        screen = run_command(name, command.split(), Path(directory)).replace(directory, "/home/ops/outage")
+    for pattern, constant in VOLATILE.items():
+        screen = re.sub(pattern, constant, screen)
+    return screen
 
 
 def run_command(name: str, words: list[str], directory: Path) -> str:

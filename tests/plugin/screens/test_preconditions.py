@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 
-from tests.plugin.screens.test_screens import show
+from tests.plugin.screens.command import show
 
 OUTAGE = "statefulset-two-emptied"
 STATUS = re.compile(r"^(\S+) +[\d.]+  ", re.MULTILINE)

@@ -7,14 +7,16 @@ import re
 import pytest
 
 from requorum.plugin.output.layout import flatten
-from tests.plugin.screens.test_screens import show
+from tests.plugin.screens.command import show
 
 AS_PYTEST = {
     "check": "pytest checks/ --inventory prod.yaml",
     "plan": "pytest runbook/ --plan --inventory prod.yaml",
     "recover": "pytest runbook/ --inventory prod.yaml",
 }
-STEP = re.compile(r"^(?:(?:ok|planned|later|deferred|skipped|FAILED) +[\d.]+  .*\n(?: {14}.*\n)*|blocked .*\n)", re.MULTILINE)
+STEP = re.compile(
+    r"^(?:(?:ok|planned|later|deferred|skipped|FAILED) +[\d.]+  .*\n(?: {14}.*\n)*|blocked .*\n)", re.MULTILINE
+)
 COUNTS = re.compile(r"^\d+ (passed|failed|skipped).* in [\d.]+s.*\n\Z", re.MULTILINE)
 
 cases = pytest.mark.parametrize(
@@ -32,7 +34,7 @@ cases = pytest.mark.parametrize(
 
 @cases
 def test_pytest_differs_only_in_its_commands_and_its_list_of_steps(name: str, verb: str) -> None:
-    expected = show(name, f"{verb} --reports reports").replace("`abort`", "--abort")
+    expected = re.sub("`(requorum )?abort`", "--abort", show(name, f"{verb} --reports reports"))
     for other_verb, command in AS_PYTEST.items():
         expected = expected.replace(f"requorum {other_verb} -i prod.yaml", command)
     screen = show(name, f"{AS_PYTEST[verb]} --reports reports")

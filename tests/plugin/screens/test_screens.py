@@ -9,7 +9,6 @@ from __future__ import annotations
 
 import os
 import re
-import tempfile
 from pathlib import Path
 
 import pytest
@@ -19,28 +18,13 @@ from requorum.hosts.facts.without_member import KUBEADM_JOIN
 from requorum.plugin.outcome import REFUSED
 from requorum.plugin.output.layout import flatten
 from requorum.plugin.screens.ending import _describe_next_step
-from tests.plugin.screens.command import COLUMNS, run_command
+from tests.plugin.screens.command import COLUMNS, show
 from tests.plugin.screens.situations import CASES
 from tests.unit.safeguards.offers import MOST_LINES
 from tests.unit.safeguards.terminal import Screen
 
 EXPECTED = Path(__file__).with_name("expected")
 ROWS = 24
-VOLATILE = {
-    r"\d{8}T\d{6}Z(-\d+)?": "20270104T104028Z",
-    r"\d+ s ago": "0 s ago",
-    r"bumped by [\d,]+": "bumped by 3,183,762,800,000",
-    r"\d{4}-\d\d-\d\d \d\d:\d\d:\d\d": "2027-01-04 10:40:03",
-}
-
-
-def show(name: str, command: str) -> str:
-    # The lines break in the same places only if the paths in them always have the same length.
-    with tempfile.TemporaryDirectory(dir="/tmp") as directory:
-        screen = run_command(name, command.split(), Path(directory)).replace(directory, "/home/ops/outage")
-    for pattern, constant in VOLATILE.items():
-        screen = re.sub(pattern, constant, screen)
-    return screen
 
 
 def assert_fits(screen: str, *, has_commands: bool) -> None:
