@@ -96,7 +96,7 @@ def _items(run: BaseRun) -> Iterator[Item]:
     procedures = cluster_of(run).procedures
     skipped = run.inventory.decisions.skip_step
     pending = [step for step in run.pending_steps if not StepName.parse(step.step).find_skip(skipped)]
-    yield from (("Pending", line) for line in describe_pending(pending))
+    yield from (("Pending", line) for line in describe_pending(run, pending))
     skips = [("Skipped", f"{describe_skip(given)}, because of `--skip-step`.") for given in skipped]
     if run.has_only_pending_steps:
         yield from skips

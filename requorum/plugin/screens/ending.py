@@ -126,7 +126,7 @@ def _describe_details(ending: Ending) -> list[str]:
         if not ended.awaits:
             lines += _describe_skipped(skipped)
     if run.mode == "checks" and run.pending_steps:
-        lines.append(labelled("pending", *describe_pending(run.pending_steps)))
+        lines.append(labelled("pending", *describe_pending(run, run.pending_steps)))
     if run.diagnosis is None:
         return lines
     if run.checks_readiness or (run.mode == "preconditions" and run.acts):

@@ -7,6 +7,7 @@ from collections.abc import Callable, Collection, Iterable
 from requorum.audit.journal.records import PlannedStep
 from requorum.audit.report.terms import RECOVERY, Terms, display_name
 from requorum.plugin.output.layout import grouped
+from requorum.plugin.screens.names import HostNames
 from requorum.plugin.site.names import StepName
 from requorum.run.base_run import BaseRun
 from requorum.run.description import Description, Item
@@ -25,13 +26,14 @@ def find_pending_hosts(run: BaseRun, name: StepName) -> list[str]:
     return [step.host for step in run.pending_steps if StepName.parse(step.step) == name]
 
 
-def describe_pending(steps: Collection[PlannedStep]) -> list[str]:
+def describe_pending(run: BaseRun, steps: Collection[PlannedStep]) -> list[str]:
     """Return a line for each step, with its hosts and the name that `--skip-step` takes."""
     names = [StepName.parse(step.step) for step in steps]
     titles = []
     for step, name in zip(steps, names, strict=True):
         titles.append((f"{step.number} {step.title} ({name.shorten(names)})", display_name(step.host)))
-    return [f"{title}, on {', '.join(hosts)}" for title, hosts in grouped(titles).items()]
+    shorten = HostNames(run.inventory.all_names).shorten
+    return [f"{title}, on {shorten(', '.join(hosts))}" for title, hosts in grouped(titles).items()]
 
 
 class PendingSteps(Description[BaseRun]):
