@@ -22,8 +22,8 @@ from requorum.plugin.outcome import UNCHANGED
 from requorum.plugin.site.directories import Site, load_sites
 from requorum.plugin.site.errors import SITE_ERRORS, describe_error, locate_error
 from requorum.plugin.site.fixtures import HOST_PARAMETER
-from requorum.plugin.site.names import CONFTEST, StepName, is_file_named, offer_skip
-from requorum.plugin.site.nodes import key_of, site_node, site_of, site_step_id, site_step_of, without_separators
+from requorum.plugin.site.names import CONFTEST, StepName, is_file_named, offer_skip, without_separators
+from requorum.plugin.site.nodes import key_of, site_node, site_of, site_step_id, site_step_of
 from requorum.plugin.site.pending import find_pending_hosts
 from requorum.plugin.site.placement import BY_FIXTURES, Shipped, is_plain
 from requorum.plugin.state import current_run

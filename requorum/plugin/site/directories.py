@@ -18,8 +18,7 @@ from types import ModuleType
 import pytest
 
 from requorum.plugin.site.errors import SITE_ERRORS, SiteError, describe_error, is_site_file, locate_error
-from requorum.plugin.site.names import CONFTEST, StepName, is_file_named
-from requorum.plugin.site.nodes import without_separators
+from requorum.plugin.site.names import CONFTEST, StepName, is_file_named, without_separators
 from requorum.plugin.site.placement import Shipped, is_plain
 from requorum.plugin.steps.definition import Step
 

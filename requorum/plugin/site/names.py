@@ -49,6 +49,11 @@ class StepName:
         return next((given for given in skipped if self.is_called(given)), "")
 
 
+def without_separators(text: str) -> str:
+    """Return text for a step id, in which brackets enclose only the host."""
+    return text.replace("[", "(").replace("]", ")").replace("::", ":")
+
+
 def is_file_named(file: str, names: Collection[str]) -> bool:
     """Return whether a file is among these. A directory ends with a slash, and a conftest.py stands for its directory."""
     for name in names:

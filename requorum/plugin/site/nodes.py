@@ -24,11 +24,6 @@ if TYPE_CHECKING:
     from requorum.plugin.steps.definition import Step
 
 
-def without_separators(text: str) -> str:
-    """Return text for a step id, in which brackets enclose only the host."""
-    return text.replace("[", "(").replace("]", ")").replace("::", ":")
-
-
 def site_step_id(nodeid: str) -> str:
     """Return a site test's step id: its node id, with ``[parameters@host]`` written as ``(parameters)[host]``."""
     return re.sub(r"\[(.*)@(.*)\]$", r"(\1)[\2]", nodeid)

@@ -163,10 +163,13 @@ def _no_majority(groups: Sequence[Agreement]) -> Problem:
     """
     hosts = [group.hosts[0] for group in sorted(groups, key=lambda group: -group.revision)]
     choices = []
+    lossless = []
     for name in hosts:
         is_behind = any(name in group.ahead_of for group in groups)
-        choices.append(Decisions(survivor=name, accept_loss=is_behind))
-    lossless = [choice for choice in choices if not choice.accept_loss]
+        choice = Decisions(survivor=name, accept_loss=is_behind)
+        choices.append(choice)
+        if not is_behind:
+            lossless.append(choice)
     return Problem(
         "members-differ",
         "",
