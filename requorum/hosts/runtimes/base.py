@@ -22,7 +22,7 @@ from requorum.hosts.runtimes.image_tools import ExtractTools, RemoveTools
 from requorum.hosts.runtimes.volumes import check_data_on_host
 from requorum.run.change import Change
 
-START_BY_RECOVERY = "If this host should be a member, `requorum recover` starts it or lets it rejoin."
+START_BY_RECOVERY = "If this host should be a member, a recovery starts it or lets it rejoin."
 
 
 class Runtime(RuntimeAdvisor[HostFacts], Protocol):

@@ -49,7 +49,7 @@ class PendingSteps(Description[BaseRun]):
         return f"This run will finish the {self.terms.confirmed} of cluster {self.run.inventory.cluster}."
 
     def outline(self) -> Iterable[str]:
-        return ["Run the pending site steps. Requorum's own steps have nothing left to change."]
+        return ["Run or skip the pending site steps. Requorum's own steps have nothing left to change."]
 
     def describe_progress(self) -> str:
         return "Only site steps are pending."

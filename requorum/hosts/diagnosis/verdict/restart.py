@@ -54,7 +54,7 @@ from requorum.run.loss import Loss
 from requorum.run.old_copies import describe_old_copies
 from requorum.run.verdict import Verdict
 
-_NOT_IN_THIS_RUN = "`requorum recover` starts stopped members."
+_NOT_IN_THIS_RUN = "The next recovery starts stopped members."
 NO_LOSS = Loss(why_none="The members that keep their data are a majority, so they have every committed write.")
 
 

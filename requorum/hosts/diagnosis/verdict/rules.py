@@ -684,7 +684,7 @@ def _corrupt_alarm(hosts: Hosts, reporting: Sequence[str]) -> list[Problem]:
     summary = f"The CORRUPT alarm is raised, so members had different data. Reported by {', '.join(reporting)}."
     remedy = f"No other member could be compared. To keep this data and disarm the alarm, {rerun_with(keep)}."
     if REPLACE not in hosts.capabilities.repairs:  # No flag helps a run that may replace no member.
-        remedy = "`requorum recover` repairs this."
+        remedy = "A recovery repairs this."
         keep = Decisions()
     return [Problem("alarm-corrupt", "", summary, remedy, keep, Evidence.CONFLICTING_DATA)]
 

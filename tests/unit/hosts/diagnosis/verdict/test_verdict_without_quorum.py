@@ -146,7 +146,7 @@ def test_not_lost_when_two_of_five_are_gone() -> None:
 @pytest.mark.parametrize(
     ("host", "expected"),
     [
-        (stopped(1), "`requorum recover` starts"),
+        (stopped(1), "The next recovery starts"),
         (stopped(1, masked=True), "systemctl unmask etcd"),
         (leaderless(1), "journalctl -u etcd"),
     ],
