@@ -24,14 +24,15 @@ USAGE = "%(prog)s -i FILE [--to DIR] [--keep N] [options]"
 DETAILS = """\
 Save a snapshot, any v2 data, and each member's configuration and certificates
 on this machine or in S3, and verify them. Needs quorum. Does not restart or
-write to etcd. Warnings and errors go to standard error."""
+write to etcd. Warnings and errors go to standard error. With any --keep option,
+then remove the cluster's backups that none of these options keeps."""
 EXAMPLES = """\
 exit codes:
   0 saved   1 failed or incomplete   2 interrupted   4 wrong input   6 refused
 
 examples:
   requorum backup -i prod.yaml
-  requorum backup -i prod.yaml --to /srv/etcd-backups --keep 14
+  requorum backup -i prod.yaml --to /srv/etcd-backups --keep 14 --keep-monthly 6
   requorum backup -i prod.yaml --to s3://backups/etcd --encrypt-to age1...
 """
 _JOBS = {
@@ -62,7 +63,10 @@ def add_arguments(parser: Parser) -> None:
         metavar="RECIPIENT",
         help="encrypt to this age or SSH public key, besides backup.encrypt_to (repeatable)",
     )
-    add("--keep", metavar="N", type=count_of("backups"), help="then remove all but this cluster's newest N backups")
+    add("--keep", metavar="N", type=count_of("backups"), default=0, help="keep this cluster's newest N backups")
+    for rule, periods in (("daily", "days"), ("weekly", "ISO weeks"), ("monthly", "months")):
+        text = f"keep the newest backup of each of the last N {periods} that have one, in UTC"
+        add(f"--keep-{rule}", metavar="N", type=count_of(periods), default=0, help=text)
     add(
         "--accept-loss-of",
         default="",
@@ -100,18 +104,20 @@ def _back_up(inventory: Inventory, args: argparse.Namespace, document: Document)
     from requorum.audit.progress_display import ProgressDisplay
     from requorum.offline.backups.catalog import backups_location
     from requorum.offline.backups.encryption import IdentityError, parse_recipients
+    from requorum.offline.backups.retention import Retention
     from requorum.plugin import signals
     from requorum.remote import LocalDiskFullError
     from requorum.remote.control_lock import LockedError
     from requorum.run.backup.procedure import NoBackupError, take_backup
 
     location = args.to.absolute() if isinstance(args.to, Path) else args.to or backups_location(inventory.backup.to)
+    keep = Retention(args.keep, args.keep_daily, args.keep_weekly, args.keep_monthly)
     signals.install_handlers()
     try:
         recipients = parse_recipients([*args.encrypt_to, *inventory.backup.encrypt_to])
         with ProgressDisplay(sys.stdout).running():
             job = resolve_name(_JOBS[inventory.kind])
-            outcome = take_backup(inventory, location, args.keep, recipients, job, Path(args.accept_loss_of).name)
+            outcome = take_backup(inventory, location, keep, recipients, job, Path(args.accept_loss_of).name)
     except IdentityError as error:
         return _give_up(document, USAGE_ERROR, [f"The backup cannot be encrypted: {error}."], [error.advice])
     except LocalDiskFullError as error:

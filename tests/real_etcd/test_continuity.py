@@ -22,6 +22,7 @@ from requorum.offline.backups.comparison import Log, Result, compare
 from requorum.offline.backups.format import Backup, Manifest, SavedFile
 from requorum.offline.backups.landmarks import read_landmarks
 from requorum.offline.backups.last_writes import COUNT, read_last_writes
+from requorum.offline.backups.retention import Retention
 from requorum.offline.backups.stores.directory import DirectoryStore
 from requorum.remote import Remote
 from tests.real_etcd.members import BUMP, FakeRemote, ctl, filled, put, restored, save
@@ -196,5 +197,5 @@ def test_an_older_data_directory_lacks_updates_and_users_that_the_last_writes_do
     get = partial(get_keys, cast(Remote, FakeRemote(member)))
     encrypted = replace(backup, manifest=replace(backup.manifest, recipients=("age1",)))
     assert not compare(encrypted, get, Log.POSSIBLE).is_same_history
-    [warning] = prune(DirectoryStore(site.folder, "prod"), site.back_up(), 1).warnings
+    [warning] = prune(DirectoryStore(site.folder, "prod"), site.back_up(), Retention(1)).warnings
     assert "users or roles" in warning

@@ -16,6 +16,7 @@ from requorum.common.parsing.location import S3Url
 from requorum.offline.backups.catalog import open_backups, open_folder, prune
 from requorum.offline.backups.format import Backup, Manifest, read_backup
 from requorum.offline.backups.plain_copy import copy_from_backup
+from requorum.offline.backups.retention import Retention
 from requorum.offline.backups.snapshot_file import SnapshotError
 from requorum.offline.backups.stores import s3
 from requorum.offline.backups.stores.base import StoreError
@@ -83,7 +84,7 @@ def test_keep_and_the_check_page_and_read_only_manifests(s3_url: S3Url, monkeypa
     client, foreign = S3Client(s3_url), s3_url / "prod-20990101T000000Z"
     client.call("put_object", foreign / SNAPSHOT, Body=b"not ours")
     oldest, old, new = (save(s3_url) for _ in range(3))
-    assert prune(open_backups(s3_url, "prod"), new, 2).removed == [oldest.location]
+    assert prune(open_backups(s3_url, "prod"), new, Retention(2)).removed == [oldest.location]
     assert owners(s3_url) == {old.location, new.location, foreign}
     assert codes(inventory(to=s3_url)) == []
     client.call("put_object", new.location / SNAPSHOT, Body=b"truncated")
@@ -134,7 +135,7 @@ def test_backups_need_no_right_to_delete(s3_url: S3Url, monkeypatch: pytest.Monk
     monkeypatch.setattr(S3Client, "call", fake_denial)
     old, new = save(s3_url), save(s3_url)
     with pytest.raises(StoreError, match="denied"):
-        prune(open_backups(s3_url, "prod"), new, 1)
+        prune(open_backups(s3_url, "prod"), new, Retention(1))
     monkeypatch.setattr(S3Client, "call", call)
     last = save(s3_url)
     assert open_folder(s3_url).names() == [one.location.name for one in (old, new, last)]

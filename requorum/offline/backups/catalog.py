@@ -17,6 +17,7 @@ from requorum.common.parsing.location import Location
 from requorum.offline.backups import format as backup_dir
 from requorum.offline.backups.comparison import Comparison
 from requorum.offline.backups.format import Backup, Folder, LocalFolder, Manifest
+from requorum.offline.backups.retention import Retention
 from requorum.offline.backups.stores.base import Store, StoreError
 from requorum.offline.backups.stores.directory import DirectoryStore
 from requorum.offline.backups.stores.s3 import S3Folder, S3Store
@@ -51,7 +52,7 @@ def open_folder(location: Location) -> Folder:
 
 @dataclass
 class Pruned:
-    """What `--keep` did with the backups beyond its number."""
+    """What `--keep` did with the backups that no rule keeps."""
 
     removed: list[Location] = field(default_factory=list)
     before_restore: list[Location] = field(default_factory=list)
@@ -65,11 +66,11 @@ class Pruned:
 def prune(
     store: Store,
     new: Backup,
-    keep: int,
+    keep: Retention,
     unread: dict[str, StoreError] | None = None,
     compare: Callable[[Backup], Comparison] | None = None,
 ) -> Pruned:
-    """Remove the backups before the newest `keep`, of which `new` is the first. Raises OSError.
+    """Remove the backups before `new` that no rule of `keep` selects. Raises OSError.
 
     `unread` is as for `Store.backups`. Such a manifest may have the only record of a restore or a revision bump, so the
     backups before it stay. `compare` compares a backup with the cluster, if no comparison is recorded.
@@ -103,11 +104,11 @@ def prune(
             protected.append(backup)
             pruned.with_lost_data.append(backup.location)
 
-    for backup in older:
-        if backup.manifest.cluster_id not in own_ids:
-            continue
-        if len(kept) < keep:
-            kept += [] if backup.damage(hashes=False) else [backup]
+    own = [backup for backup in older if backup.manifest.cluster_id in own_ids]
+    is_complete_by_name = _select(keep, new, own)
+    for backup in own:
+        if backup.name in is_complete_by_name:
+            kept += [backup] if is_complete_by_name[backup.name] else []
             continue
         is_superseded = _is_superseded(backup, [*kept, *protected], is_intact)
         if not is_superseded and _is_before_recovery(backup, new):
@@ -121,13 +122,32 @@ def prune(
             pruned.removed.append(backup.location)
             continue
         kept.append(backup)
+    wanted = keep.select(backup.manifest.taken_at for backup in (new, *older))
     pruned.warnings += [
         f"{backup.location.name} was not removed: it is of cluster {backup.manifest.cluster_id}, and nothing shows that "
         f"cluster {new.manifest.cluster_id} has replaced that one. {_MOVE_IT}"
-        for backup in older[keep - 1 :]
-        if backup.manifest.cluster_id not in own_ids
+        for backup in older
+        if backup.manifest.cluster_id not in own_ids and backup.manifest.taken_at not in wanted
     ]
     return pruned
+
+
+def _select(keep: Retention, new: Backup, older: list[Backup]) -> dict[str, bool]:
+    """Return the names of the older backups that the rules keep, each with whether its files are complete.
+
+    An incomplete backup stays but does not count, so the next one is kept too.
+    """
+    is_complete: dict[str, bool] = {}
+    while True:
+        counted = [backup for backup in older if is_complete.get(backup.name, True)]
+        wanted = keep.select(backup.manifest.taken_at for backup in (new, *counted))
+        unchecked = [
+            backup for backup in counted if backup.manifest.taken_at in wanted and backup.name not in is_complete
+        ]
+        if not unchecked:
+            return is_complete
+        for backup in unchecked:
+            is_complete[backup.name] = not backup.damage(hashes=False)
 
 
 def _is_before_recovery(old: Backup, new: Backup) -> bool:

@@ -17,6 +17,7 @@ from requorum.offline.backups.catalog import Pruned, open_backups, prune
 from requorum.offline.backups.format import Backup, Manifest
 from requorum.offline.backups.landmarks import read_landmarks
 from requorum.offline.backups.last_writes import read_last_writes
+from requorum.offline.backups.retention import Retention
 from requorum.offline.backups.staging import Staging
 from requorum.offline.backups.stores.base import StoreError
 from requorum.offline.local_disk import measure_locally
@@ -69,14 +70,14 @@ class Job(Protocol):
 def take_backup(
     inventory: Inventory,
     location: Location,
-    keep: int | None,
+    keep: Retention,
     recipients: tuple[str, ...],
     make_job: Callable[..., Job],
     accepted: str = "",
 ) -> Outcome:
-    """Add a verified backup to a store, encrypted if there are `recipients`, and then remove all but the newest `keep`.
+    """Add a verified backup to a store, encrypted if there are `recipients`, and then remove old ones.
 
-    `accepted` names a backup whose data the cluster is meant to lack.
+    If `keep` has no rule, every backup stays. `accepted` names a backup whose data the cluster is meant to lack.
 
     Raises NoBackupError, LockedError, and OSError, JournalError or LocalDiskFullError if a file cannot be written.
     """
@@ -103,7 +104,7 @@ def take_backup(
         outcome.losses = explain_loss(continuity, earlier, job.cluster, inventory, location)
         if continuity.unknown:
             outcome.warnings.append(continuity.describe_unknown())
-        if keep is not None and not outcome.failures:
+        if keep != Retention() and not outcome.failures:
             try:
                 compare = partial(compare_with_backup, cluster=job.cluster, bumps=manifest.bumps)
                 outcome.pruned = prune(store, outcome.backup, keep, unread, compare)

@@ -17,6 +17,7 @@ from requorum.common.times import journal_time
 from requorum.hosts.procedures.backup import hosts
 from requorum.inventory import load
 from requorum.offline.backups.format import Manifest, SavedFile
+from requorum.offline.backups.retention import Retention
 from requorum.run.backup.procedure import take_backup
 from requorum.statefulset import backup as statefulset_backup
 from tests.encrypted_backups import new_key
@@ -115,7 +116,7 @@ def back_up(request, tmp_path, monkeypatch):
                 reached = list(run.reached.values())
                 cluster = hosts.describe_cluster(run.inventory, reached[0], reached, run.remotes, tmp_path)
             job = partial(RecordedJob, cluster, situation.members[0].data, hours_ago)
-            return take_backup(run.inventory, tmp_path / "backups", 1, recipients, job)
+            return take_backup(run.inventory, tmp_path / "backups", Retention(1), recipients, job)
 
     return run_backup
 
@@ -149,6 +150,8 @@ def test_the_comparison_does_not_damage_the_new_backup_of_a_statefulset(tmp_path
     inventory = load(fake.write_inventory(tmp_path))
     recipients = (new_key(tmp_path / "key"),)
     for _ in range(2):
-        outcome = take_backup(inventory, tmp_path / "backups", 1, recipients, statefulset_backup.StatefulSetJob)
+        outcome = take_backup(
+            inventory, tmp_path / "backups", Retention(1), recipients, statefulset_backup.StatefulSetJob
+        )
         assert outcome.backup.damage() == []
     assert len(outcome.pruned.removed) == 1

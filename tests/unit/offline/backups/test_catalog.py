@@ -16,6 +16,7 @@ from requorum.inventory import Backup as Settings
 from requorum.inventory import load
 from requorum.offline.backups.catalog import Pruned, prune
 from requorum.offline.backups.format import BackupError, list_backups, read_backup
+from requorum.offline.backups.retention import Retention
 from requorum.offline.backups.stores.directory import DirectoryStore
 from requorum.run.backup.newest import inspect_newest_backup
 from tests.unit import builders
@@ -59,7 +60,7 @@ def test_keep_removes_only_older_backups_of_the_cluster(tmp_path: Path) -> None:
     saved(tmp_path, 21).directory.rename(tmp_path / "before-upgrade")
     (tmp_path / "prod-20200101T000000Z").mkdir()
     before = set(tmp_path.iterdir())
-    assert prune(DirectoryStore(tmp_path, "prod"), new, 2) == Pruned([oldest.directory])
+    assert prune(DirectoryStore(tmp_path, "prod"), new, Retention(2)) == Pruned([oldest.directory])
     assert set(tmp_path.iterdir()) == before - {oldest.directory}
     assert old.damage() == []
 
@@ -77,14 +78,14 @@ def test_keep_spares_what_the_new_backup_does_not_replace(
 ) -> None:
     older = [saved(tmp_path, 1), saved(tmp_path, 2)]
     new = saved(tmp_path, 0, **fields)
-    notes = prune(DirectoryStore(tmp_path, "prod"), new, 1).warnings
+    notes = prune(DirectoryStore(tmp_path, "prod"), new, Retention(1)).warnings
     assert list_backups(tmp_path, "prod") == [new, *older[:count]]
     assert reason in notes[0]
 
 
 def test_keep_spares_an_operators_file(tmp_path: Path) -> None:
     (saved(tmp_path, 1).directory / "notes.txt").touch()
-    assert prune(DirectoryStore(tmp_path, "prod"), saved(tmp_path, 0), 1).removed == []
+    assert prune(DirectoryStore(tmp_path, "prod"), saved(tmp_path, 0), Retention(1)).removed == []
 
 
 def test_the_check_fails_only_if_backups_are_expected(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -29,6 +29,7 @@ from requorum.offline.backups.format import (
     list_backups,
 )
 from requorum.offline.backups.landmarks import describe_key
+from requorum.offline.backups.retention import Retention
 from requorum.offline.backups.staging import Staging
 from requorum.remote import RemoteError
 from requorum.run.backup import procedure
@@ -128,7 +129,7 @@ class Site:
 
         self.monkeypatch.setattr(procedure, "read_landmarks", lambda _: etcd.landmarks)
         self.monkeypatch.setattr(procedure, "read_last_writes", lambda _: etcd.last_writes)
-        return take_backup(inventory(to=self.folder), self.folder, keep, (), Job, accepted)
+        return take_backup(inventory(to=self.folder), self.folder, Retention(keep), (), Job, accepted)
 
     def check(self, etcd: Etcd) -> str:
         problems, unknown = check_continuity(inventory(to=self.folder), etcd.cluster)
