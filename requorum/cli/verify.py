@@ -9,25 +9,32 @@ import shlex
 import sys
 import time
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 from requorum.audit.stdout import show
-from requorum.cli.cluster import load_cluster, location_argument
+from requorum.cli.cluster import count_of, load_cluster, location_argument, warn
 from requorum.cli.json_output import Document, add_option
 from requorum.cli.parser import USAGE_ERROR, Parser, identities_of, path_argument
 from requorum.common import invocation
 from requorum.common.parsing.backup_names import MANIFEST
 from requorum.common.parsing.location import Location
 
+if TYPE_CHECKING:
+    from requorum.hosts.procedures.backup.restore_test import RestoreTestResult
+
 SUMMARY = "check that a run, a backup or a snapshot is intact"
 DETAILS = """\
 Check a run's journal, files, backups and signature against its seal, a backup
 against its manifest, or a snapshot against its checksum. With -i, also start
-the data in a sandbox on one of the hosts. The cluster is not changed."""
+the data in a sandbox on one of the hosts. The cluster is not changed.
+Without PATH, test the cluster's newest backup that way, and write reports."""
 EXAMPLES = """\
 exit codes:
   0 intact   1 damaged   3 unsealed   4 unusable input
+  without PATH: 0 passed   1 failed   5 no restore was tested   6 refused
 
 examples:
+  requorum verify -i prod.yaml --identity key --keep 12
   requorum verify reports/prod/20260314T021500Z
   requorum verify reports/prod/20260314T021500Z --allowed-signers signers
   requorum verify backups/prod-20260314T021500Z
@@ -41,12 +48,14 @@ def add_arguments(parser: Parser) -> None:
     add(
         "directory",
         metavar="PATH",
+        nargs="?",
         type=location_argument,
         help="a run's directory, a snapshot, or a backup, also in S3",
     )
     add("--identity", action="append", metavar="FILE", help="decrypt the backup with this private key")
     parser.add_inventory("test a restore on these hosts")
-    parser.add_options("ask-pass", "ask-become-pass")
+    add("--keep", metavar="N", type=count_of("tests"), help="keep the reports of only the newest N restore tests")
+    parser.add_options("reports", "reason", "ask-pass", "ask-become-pass")
     add("--allowed-signers", metavar="FILE", type=path_argument, help="require a signature by one of these SSH keys")
     add("--digest", metavar="SHA256", type=_digest, help="require the digest that the run printed")
     add_option(parser)
@@ -57,6 +66,10 @@ def run(args: argparse.Namespace) -> int:
     from requorum.audit.integrity.verify_text import describe_verification, rows_of
     from requorum.audit.progress_display import ProgressDisplay
 
+    if args.directory is None:
+        return _test_newest(args)
+    if args.keep or args.reports or args.reason:
+        args.parser.error("--keep, --reports and --reason apply only to the test of the newest backup. Omit PATH.")
     if not isinstance(args.directory, Path) or is_backup(args.directory):
         return _verify_data(args, "backup")
     if os.path.exists(args.directory) and not os.path.isdir(args.directory):
@@ -93,6 +106,60 @@ def run(args: argparse.Namespace) -> int:
     )
     show(describe_verification(args.directory, verification))
     return verification.status
+
+
+def _test_newest(args: argparse.Namespace) -> int:
+    from requorum.audit.progress_display import ProgressDisplay
+    from requorum.hosts.procedures.backup.restore_test import run_restore_test
+    from requorum.plugin import signals
+
+    if not args.inventory:
+        args.parser.error("Name a PATH to verify, or give `-i FILE` to test that cluster's newest backup.")
+    if args.digest or args.allowed_signers:
+        args.parser.error("--digest and --allowed-signers need the PATH of a run.")
+    identities = identities_of(args)
+    instead = "k3s and RKE2 take their own snapshots. Check one with `requorum verify FILE`."
+    inventory = load_cluster(args, "restore test", "Nothing was checked.", ("hosts", "statefulset"), instead)
+    if inventory is None:
+        return USAGE_ERROR
+    reports = path_argument(args.reports or "reports")
+    signals.install_handlers()
+    with ProgressDisplay(sys.stdout).running():
+        result = run_restore_test(inventory, identities, reports, args.reason or "", args.keep)
+    args.document.update(_describe_test(result), cluster=inventory.cluster)
+    _show_test(result)
+    return result.ended.exit
+
+
+def _describe_test(result: RestoreTestResult) -> Document:
+    ended = result.ended
+    return {
+        "class": ended.result,
+        "message": "\n".join([ended.answer, *ended.causes]),
+        "kind": "restore-test",
+        "codes": list(dict.fromkeys(problem.code for problem in result.problems)),
+        "next": [ended.next_step] if ended.next_step else [],
+        "directory": str(result.directory or ""),
+        "restore_test": result.tested,
+        "warnings": result.warnings,
+    }
+
+
+def _show_test(result: RestoreTestResult) -> None:
+    from requorum.audit.report.account import describe_restore_test
+    from requorum.audit.report.conclusion import RESTORE_TEST_HEADLINES
+    from requorum.common.text import visible
+    from requorum.plugin.output.layout import labelled
+
+    ended = result.ended
+    _, headline = RESTORE_TEST_HEADLINES[ended.result]
+    rows = [(name, str(answer)) for name, answer in describe_restore_test(result.tested).items()]
+    rows.append((headline, ended.answer))
+    rows += [("cause", cause) for cause in ended.causes]
+    rows += [("report", str(result.report or "")), ("next", ended.next_step)]
+    for warning in result.warnings:
+        warn("warning", warning)
+    show(visible("\n".join(labelled(label, text) for label, text in rows if text)))
 
 
 def _is_evidence(file: Path) -> bool:

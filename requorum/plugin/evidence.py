@@ -50,8 +50,8 @@ def _load_renderers() -> None:
 
 
 class Evidence:
-    def __init__(self, config: pytest.Config, run: BaseRun, write: Write, *, is_verbose: bool = False) -> None:
-        self._alluredir, self._run, self._write = alluredir_of(config), run, write
+    def __init__(self, config: pytest.Config | None, run: BaseRun, write: Write, *, is_verbose: bool = False) -> None:
+        self._alluredir, self._run, self._write = alluredir_of(config) if config else None, run, write
         self._is_verbose = is_verbose
         self._signer: Signer | None = None
         self._descriptor: int | None = None

@@ -16,7 +16,7 @@ StepOutcome = Literal["passed", "failed", "blocked", "interrupted", "deferred", 
 ChangeResult = Literal["held", "done", "failed", "unknown", "planned"]
 NoteTopic = Literal["", "writable", "rolled-back", "rollback-failed", "assumption", "manual-task", "postponed"]
 TaskCause = Literal["", "lost-writes", "reused-revisions"]
-Mode = Literal["recovery", "abort", "preconditions", "plan", "checks", "trial"]
+Mode = Literal["recovery", "abort", "preconditions", "plan", "checks", "trial", "restore-test"]
 """Only a journal has "trial". The steps of `--run-step` run as in a recovery."""
 MemberState = Literal[
     "serving",
@@ -308,6 +308,25 @@ class SnapshotGiven:
     """A StatefulSet is rebuilt from its own volumes, and not from a snapshot that the operator has given."""
     copies_old_data: bool = False
     """The old data is backed up even if none of it is replayed, as in a StatefulSet."""
+
+
+@dataclass(frozen=True)
+class RestoreTested:
+    """What a restore test has found. None or an empty value means that it did not get that far."""
+
+    kind: ClassVar[str] = "restore-test"
+    backup: str = ""
+    """The path or URL of the newest backup."""
+    taken_at: str = ""
+    age_seconds: int | None = None
+    keys: int | None = None
+    """This and `revision` are the manifest's."""
+    revision: int | None = None
+    has_v2: bool = False
+    host: str = ""
+    """The host whose sandbox has served those keys."""
+    seconds: dict[str, float] = field(default_factory=dict)
+    """By phase, in their order."""
 
 
 @dataclass(frozen=True)
@@ -802,6 +821,7 @@ Record = (
     | StoreMeasured
     | PerformanceMeasured
     | SnapshotGiven
+    | RestoreTested
     | RepairFound
     | Confirmed
     | RunOutline

@@ -9,7 +9,7 @@ from collections import Counter
 from dataclasses import dataclass
 from typing import Literal
 
-from requorum.audit.journal.records import BackupVerified, RunOutline, StoreMeasured
+from requorum.audit.journal.records import BackupVerified, RestoreTested, RunOutline, StoreMeasured
 from requorum.audit.journal.tasks import list_inherited_tasks
 from requorum.audit.report.conclusion import Conclusion, conclude
 from requorum.audit.report.findings import list_repeated_steps, list_task_notes
@@ -18,7 +18,7 @@ from requorum.audit.report.model import Report
 from requorum.audit.report.recovery import RESTORE, Recovery, found_quorum, recovery_of
 from requorum.audit.report.tasks import find_obsolete_tasks
 from requorum.common.text import first_line, plural
-from requorum.common.times import between, whole_seconds
+from requorum.common.times import age, between, date_and_clock, duration, whole_seconds
 
 
 @dataclass(frozen=True, slots=True)
@@ -82,6 +82,8 @@ def account_of(report: Report) -> Account:
     }
     if report.run and report.run.tried_steps:  # The other questions are about an incident.
         answers = {name: answers[name] for name in ("left_to_do", "decisions")}
+    if report.run and report.run.mode == "restore-test":
+        answers = {**describe_restore_test(report.restore_test or RestoreTested())}
     if report.chain.fault:  # The records after the fault may contradict any of them.
         answers = {"is_over": Answer("Is it over", "Unknown", "The journal fails verification.", "bad")}
     return Account(
@@ -98,6 +100,31 @@ def account_of(report: Report) -> Account:
         change_count=len(report.effective_changes) - len(report.unknown_changes),
         seconds=between(report.began, report.last),
     )
+
+
+def describe_restore_test(tested: RestoreTested) -> dict[str, Answer]:
+    """Return the answers of a restore test, as far as it has come. The terminal shows them too."""
+    answers = {}
+    if tested.backup:
+        name = tested.backup.rpartition("/")[2]
+        answers["backup"] = Answer("Backup", name)
+        if tested.age_seconds is not None and tested.age_seconds >= 0:
+            taken = f"It was {age(tested.age_seconds)} old, from {date_and_clock(tested.taken_at)}."
+            answers["backup"] = Answer("Backup", name, taken)
+    if tested.keys is not None:
+        source = f"A sandbox on {tested.host} served them." if tested.host else "This is the manifest's count."
+        answers["keys"] = Answer("Keys", f"{tested.keys:,} at revision {tested.revision}", source)
+    if tested.seconds:
+        phases = ", ".join(f"{phase} {duration(seconds)}" for phase, seconds in tested.seconds.items())
+        answers["time"] = Answer("Measured time", duration(sum(tested.seconds.values())), f"By phase: {phases}.")
+    if tested.host:
+        rest = (
+            "It also stops the members and sets their data aside, copies the snapshot to the other hosts, "
+            "waits until they form a cluster, and restarts or checks the clients. None of that was measured."
+        )
+        v2 = " The backup's v2 data was verified, but not restored." if tested.has_v2 else ""
+        answers["untested"] = Answer("Not tested", "A real restore takes longer", rest + v2)
+    return answers
 
 
 def _what_broke(report: Report, first: RunOutline) -> Answer:

@@ -176,6 +176,8 @@ class _Builder:
                 report.performance = record
             case records.SnapshotGiven():
                 report.snapshot = record
+            case records.RestoreTested():
+                report.restore_test = record
             case records.Confirmed():
                 report.confirmation = Timed(entry.at, record)
             case records.RunOutline():

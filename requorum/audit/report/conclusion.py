@@ -22,6 +22,15 @@ Tone = Literal["good", "warn", "bad"]
 _Outcome = tuple[Tone, str, str, str]
 """The tone, headline, state and explanation of a `Conclusion`."""
 
+RESTORE_TEST_HEADLINES: dict[str, tuple[Tone, str]] = {
+    "restore-tested": ("good", "PASSED"),
+    "incomplete": ("warn", "UNTESTED"),
+    "failed": ("bad", "FAILED"),
+    REFUSED: ("bad", "REFUSED"),
+    INTERRUPTED: ("bad", "INTERRUPTED"),
+}
+"""By outcome class."""
+
 
 @dataclass(frozen=True, slots=True)
 class Conclusion:
@@ -118,6 +127,9 @@ def _outcome(report: Report, stopped_by: tuple[StepReport, ...]) -> _Outcome:
         return "bad", "JOURNAL BROKEN", f"verification fails at line {chain.line}", explanation
     if run is None:
         return "bad", "NOTHING RECORDED", "", "The journal contains no run. Nothing was started or changed."
+    if ended and run.mode == "restore-test":
+        tone, headline = RESTORE_TEST_HEADLINES[ended.result]
+        return tone, headline, "restore test", ended.answer
     if ended is None or ended.result == INTERRUPTED or any(step.outcome == "interrupted" for step in stopped_by):
         return _interrupted(report)
     if ended.exit == 0:

@@ -19,6 +19,7 @@ from requorum.audit.journal.records import (
     PerformanceMeasured,
     Phase,
     RepairFound,
+    RestoreTested,
     Run,
     RunOutline,
     SnapshotGiven,
@@ -258,6 +259,7 @@ class Report:
     measured: dict[str, StoreMeasured] = field(default_factory=dict)
     """By moment."""
     performance: PerformanceMeasured | None = None
+    restore_test: RestoreTested | None = None
 
     @property
     def terms(self) -> Terms:

@@ -108,6 +108,7 @@ def summarize(report: Report) -> dict[str, object]:
         "revision_after": account.after and account.after.revision,
         "performance": report.performance and describe_performance(report.performance),
         "restore": restore,
+        "restore_test": report.restore_test and dataclasses.asdict(report.restore_test),
         "replay": replay,
         "rescue": report.snapshot.rescue if report.snapshot else None,
         "revision_bump": ended.bump if ended else None,

@@ -9,8 +9,8 @@ import tarfile
 import time
 from collections.abc import Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack
-from dataclasses import dataclass
+from contextlib import ExitStack, contextmanager
+from dataclasses import dataclass, field
 from functools import cached_property
 from pathlib import Path, PurePosixPath
 
@@ -65,6 +65,21 @@ KUBELET_SHARE = 0.15
 """By default, the kubelet evicts pods when less than this share of its disk is free."""
 
 
+@dataclass
+class Measurement:
+    """The seconds of each phase of a restore test, and the host on which it has passed."""
+
+    seconds: dict[str, float] = field(default_factory=dict)
+    host: str = ""
+
+    @contextmanager
+    def timing(self, phase: str) -> Iterator[None]:
+        """Add the time of the block to a phase, unless the block raises."""
+        began = time.monotonic()
+        yield
+        self.seconds[phase] = self.seconds.get(phase, 0) + time.monotonic() - began
+
+
 def verify_v2(archive: Path) -> tuple[int, list[str]]:
     """Compare the saved v2 keys with those that the member served. Return their number and notes. Raises DataError."""
     texts: dict[str, str] = {}
@@ -101,7 +116,7 @@ def verify_backup(
         backup = read_backup(open_folder(location))
         rows += _contents(backup)
         with ExitStack() as cleanup:
-            rows += _Verifier(backup, identities, cleanup).rows(inventory)
+            rows += Verifier(backup, identities, cleanup).rows(inventory)
     except BackupError as error:
         rows.append(("mismatch" if isinstance(error, DamagedManifestError) else "error", str(error)))
         rows += [("next", error.__cause__.advice)] if isinstance(error.__cause__, StoreError) else []
@@ -164,11 +179,16 @@ def _describe(problems: Sequence[Problem]) -> list[Row]:
 
 
 @dataclass
-class _Verifier:
+class Verifier:
+    """Checks the files of a backup. Its plain snapshot exists until `cleanup` is closed."""
+
     backup: Backup
     identities: Sequence[Path]
     cleanup: ExitStack
+    measurement: Measurement = field(default_factory=Measurement)
     snapshot: Snapshot | None = None
+    obstacle: Problem | None = None
+    """Why a file could not be downloaded or decrypted."""
 
     def rows(self, inventory: Inventory | None) -> list[Row]:
         manifest = self.backup.manifest
@@ -177,13 +197,7 @@ class _Verifier:
                 ("proves", "The encrypted files are undamaged."),
                 ("but not", "That your key decrypts them, or who wrote them. To test the key, add --identity FILE."),
             ]
-        faults: list[Row] = []
-        for name in manifest.contents:
-            try:
-                faults += self._plain_faults(name)
-            except SnapshotError as error:  # A damaged header looks like a wrong key, so the hash decides.
-                return faults + (self._stored_faults(manifest.stored_name(name)) or _describe([error.problem]))
-        if faults:
+        if faults := self.find_faults():
             return faults
         rows = [
             ("proves", "The files are undamaged, and every record of the snapshot is readable."),
@@ -193,6 +207,18 @@ class _Verifier:
             problems, result = try_restore(inventory, self.snapshot)
             return [("restored", result), *rows] if result else [*_describe(problems), ("error", _NOT_RESTORED)]
         return rows
+
+    def find_faults(self) -> list[Row]:
+        """Check the plain content of every file. Raises OSError and LocalDiskFullError."""
+        manifest = self.backup.manifest
+        faults: list[Row] = []
+        for name in manifest.contents:
+            try:
+                faults += self._plain_faults(name)
+            except SnapshotError as error:  # A damaged header looks like a wrong key, so the hash decides.
+                self.obstacle = error.problem
+                return faults + (self._stored_faults(manifest.stored_name(name)) or _describe([error.problem]))
+        return faults
 
     def _stored_faults(self, name: str) -> list[Row]:
         backup, path = self.backup, self.backup.location / name
@@ -215,16 +241,24 @@ class _Verifier:
         """Check a file's content, with at most one download. Raises SnapshotError."""
         backup, manifest = self.backup, self.backup.manifest
         stored = manifest.stored_name(name)
-        if backup.is_local and (faults := self._stored_faults(stored)):
-            return faults
+        timing = self.measurement.timing
+        if backup.is_local:
+            with timing("verification"):
+                if faults := self._stored_faults(stored):
+                    return faults
         if backup.is_local and not manifest.is_encrypted:
             path = backup.directory / name
         else:
             path = self._temporary / (SNAPSHOT if name == SNAPSHOT else "other")
-            copy_from_backup(backup, name, path, self.identities)
-            if SavedFile.of(path) != manifest.contents[name]:
-                return [("mismatch", f"The content of {backup.location / stored} {_OTHER_HASH}")]
-        return self._snapshot_faults(path) if name == SNAPSHOT else []
+            # A download is decrypted as it arrives, so the two have one time.
+            download = "download and decryption" if manifest.is_encrypted else "download"
+            with timing("decryption" if backup.is_local else download):
+                copy_from_backup(backup, name, path, self.identities)
+            with timing("verification"):
+                if SavedFile.of(path) != manifest.contents[name]:
+                    return [("mismatch", f"The content of {backup.location / stored} {_OTHER_HASH}")]
+        with timing("verification"):
+            return self._snapshot_faults(path) if name == SNAPSHOT else []
 
     def _snapshot_faults(self, path: Path) -> list[Row]:
         try:
@@ -249,7 +283,9 @@ def _contents(backup: Backup) -> Iterator[Row]:
         yield "note", f"{name} is not part of the backup and was not checked."
 
 
-def try_restore(inventory: Inventory, snapshot: Snapshot) -> tuple[list[Problem], str]:
+def try_restore(
+    inventory: Inventory, snapshot: Snapshot, measurement: Measurement | None = None
+) -> tuple[list[Problem], str]:
     """Start a snapshot in a sandbox on one of the cluster's hosts. Return the problems, or else a description of the test.
 
     The host's member must not suffer. So the test takes no host lock, leaves a reserve of memory and space, and writes only
@@ -274,7 +310,7 @@ def try_restore(inventory: Inventory, snapshot: Snapshot) -> tuple[list[Problem]
                     problems += obstacles
                     continue
                 with workspace(remote, directory) as own:
-                    return [], _try_on(Upload(remote, snapshot, own), facts)
+                    return [], _try_on(Upload(remote, snapshot, own), facts, measurement or Measurement())
             except SnapshotError as error:
                 problems.append(error.problem)
             except RemoteError as error:
@@ -289,7 +325,14 @@ def check_can_spare_member(reached: Sequence[HostFacts]) -> list[Problem]:
     if len(healthy) >= min(voters, quorum_of(voters) + 1):
         return []
     summary = f"Only {len(healthy)} of {voters} members are known to be healthy, and the test would load one of them."
-    return [Problem("backup-no-quorum", "", summary, "Run `requorum recover` first, or leave out -i.")]
+    return [
+        Problem(
+            "backup-no-quorum",
+            "",
+            summary,
+            "Run `requorum recover` first. To check only the files, give their path without -i.",
+        )
+    ]
 
 
 def _unusable(error: RemoteError) -> Problem:
@@ -315,7 +358,7 @@ def check_room(remote: Remote, snapshot: Snapshot, directory: PurePosixPath, sha
     return problems + space.check_room("snapshot-no-space", place, needed, "the restore test")
 
 
-def _try_on(upload: Upload, surveyed: HostFacts) -> str:
+def _try_on(upload: Upload, surveyed: HostFacts, measurement: Measurement) -> str:
     """Describe a test that passed. Raises SnapshotError and RemoteError."""
     snapshot = upload.snapshot
     with sandbox_programs(upload.remote, surveyed, is_locked=False) as (facts, adapt):
@@ -324,8 +367,10 @@ def _try_on(upload: Upload, surveyed: HostFacts) -> str:
         began = time.monotonic()
         upload.send()
         sent = time.monotonic()
-        if problems := start_in_sandbox(upload, facts, adapt, is_locked=False):
+        measurement.seconds["transfer"] = sent - began
+        if problems := start_in_sandbox(upload, facts, adapt, is_locked=False, seconds=measurement.seconds):
             raise SnapshotError(problems[0])
+        measurement.host = facts.name
         return (
             f"etcd {facts.machine.etcd_version} on {facts.name} started the snapshot in a sandbox, and served the "
             f"manifest's {snapshot.key_count} keys at revision {snapshot.revision}. "

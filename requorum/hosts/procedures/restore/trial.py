@@ -41,6 +41,7 @@ SANDBOX_EXTRA = 200_000_000
 """What the sandbox needs apart from the database: two WAL segments, and room to grow."""
 
 _STACK_TRACE = re.compile(r',"stacktrace":"[^"]*"')
+_UPTIMES = re.compile(r"^uptimes (\d+\.\d+) (\d+\.\d+) (\d+\.\d+)$", re.MULTILINE)
 
 
 @dataclass(frozen=True, slots=True)
@@ -225,9 +226,17 @@ class _Distribution:
 
 
 def start_in_sandbox(
-    upload: Upload, facts: HostFacts, adapt: Callable[[str], str], *, is_locked: bool = True
+    upload: Upload,
+    facts: HostFacts,
+    adapt: Callable[[str], str],
+    *,
+    is_locked: bool = True,
+    seconds: dict[str, float] | None = None,
 ) -> list[Problem]:
-    """Return a problem unless etcd starts on an uploaded snapshot and serves its keys. Raises RemoteError."""
+    """Return a problem unless etcd starts on an uploaded snapshot and serves its keys. Raises RemoteError.
+
+    `seconds` receives the times of the restore and of the start, which ends when etcd has counted the keys.
+    """
     snapshot, version = upload.snapshot, facts.machine.etcd_version
     loading = snapshot.size // LOAD_BYTES_PER_SECOND
     scratch = str(upload.directory / "etcd-scratch-restore")  # one name, so that a later run removes a killed run's
@@ -241,6 +250,10 @@ def start_in_sandbox(
         summary = f"etcd {version} does not start on the snapshot {snapshot.label}.\n{reason}"
         remedy = "If the message points to this host, correct that and rerun. Otherwise restore another snapshot."
         return [Problem("snapshot-rejected", facts.name, summary, remedy)]
+    if seconds is not None and (uptimes := _UPTIMES.search(result.stderr)):
+        began, restored, served = map(float, uptimes.groups())
+        seconds["restore"] = restored - began
+        seconds["start"] = served - restored
     return []
 
 
@@ -259,8 +272,12 @@ owner={quote(data_dir)}/.
 [ -d "$owner" ] || owner=/
 trial() {{
 {sandbox.prepare(quote(scratch), '"$owner"', version, loading)}
+read -r trial_began _ < /proc/uptime
 {sandbox_restore.restore(path, checks_hash=snapshot.has_checksum, title=title, size=snapshot.size)}
-{sandbox_restore.answer(query, auth_enabled=snapshot.auth_enabled)}
+read -r trial_restored _ < /proc/uptime
+{sandbox_restore.answer(query, auth_enabled=snapshot.auth_enabled)} || return 1
+read -r trial_served _ < /proc/uptime
+echo "uptimes $trial_began $trial_restored $trial_served" >&2
 }}
 trial"""
 
