@@ -28,6 +28,7 @@ from tests.unit.safeguards.situation import NAMES, Data, EtcdctlError, Member, S
 
 CANNOT_ARISE = {"k3s": "k3s and RKE2 take and remove their own snapshots, so `requorum backup` refuses them."}
 DAY = 86400
+NEWEST = Retention(last=1)
 CURRENT = Data("current")
 BEHIND = Data("behind")
 """It lacks the last five keys of CURRENT."""
@@ -101,13 +102,13 @@ class RecordedJob:
 
 @pytest.fixture(params=[deployment for deployment in DEPLOYMENTS if deployment not in CANNOT_ARISE])
 def back_up(request, tmp_path, monkeypatch):
-    """Return a function that runs `backup --keep 1` in a situation."""
+    """Return a function that runs `backup` in a situation, by default with `--keep 1`."""
     monkeypatch.setattr(fake_hosts, "FakeRemote", RemoteWithUptime)
     monkeypatch.setattr(fake_statefulset, "FakeServer", ServerWithStartTimes)
     # The manifest is all that is known of an encrypted backup, or of one in S3.
     recipients = (new_key(tmp_path / "key"),)
 
-    def run_backup(situation, hours_ago=0):
+    def run_backup(situation, hours_ago=0, keep=NEWEST):
         with FAKES[request.param](situation, tmp_path, monkeypatch)._examine("checks", UNDECIDED, Result()) as examined:
             run = examined.run
             if request.param == "statefulset":
@@ -116,7 +117,7 @@ def back_up(request, tmp_path, monkeypatch):
                 reached = list(run.reached.values())
                 cluster = hosts.describe_cluster(run.inventory, reached[0], reached, run.remotes, tmp_path)
             job = partial(RecordedJob, cluster, situation.members[0].data, hours_ago)
-            return take_backup(run.inventory, tmp_path / "backups", Retention(1), recipients, job)
+            return take_backup(run.inventory, tmp_path / "backups", keep, recipients, job)
 
     return run_backup
 
@@ -139,6 +140,27 @@ def test_a_backup_is_removed_only_on_evidence(back_up, situation, is_removed):
     outcome = back_up(situation)
     assert old.directory.exists() != is_removed
     assert any(old.name in warning for warning in outcome.warnings) != is_removed
+    assert outcome.losses == []
+
+
+@pytest.mark.parametrize("is_continued", [True, False])
+def test_a_monthly_backup_outlasts_its_successors(back_up, is_continued):
+    """It is removed in the end although etcd has compacted. The last backup before an older copy is not."""
+    today = datetime.now(timezone.utc).day
+
+    def back_up_before_this_month(situation, days):
+        return back_up(situation, 24 * (today + days), Retention(monthly=2))
+
+    monthly = back_up_before_this_month(later(CURRENT), 40).backup
+    middle = back_up_before_this_month(later(CURRENT), 3).backup
+    running_seconds = 99 * DAY if is_continued else 60
+    back_up_before_this_month(later(BEHIND, revisions=50, entries=60, running_seconds=running_seconds), 2)
+    assert monthly.directory.exists()
+    assert middle.directory.exists() != is_continued
+
+    outcome = back_up(later(BEHIND, revisions=50, entries=60, running_seconds=99 * DAY), keep=Retention(monthly=2))
+    assert monthly.location in outcome.pruned.removed
+    assert middle.directory.exists() != is_continued
     assert outcome.losses == []
 
 
