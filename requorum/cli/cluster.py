@@ -30,18 +30,10 @@ def load_cluster(
     from requorum.remote.etcd_login import collect_passwords
     from requorum.remote.prepare import prepare_logins
 
-    if not args.inventory:
-        args.parser.error("No inventory was given. Name it with `-i FILE`.\n       To write one, run `requorum init`.")
+    require_inventory(args)
     if len(args.inventory) > 1:
         args.parser.error(f"A {noun} is of one cluster. Run the command once for each inventory.")
-    request = Request(
-        inventory=str(args.inventory[0]),
-        reports=str(getattr(args, "reports", None) or ""),
-        ask_pass=args.ask_pass,
-        ask_become_pass=args.ask_become_pass,
-        typed=invocation.current().typed,
-    )
-    invocation.remember(request)
+    remember_request(args)
     try:
         credentials.collect(ask_pass=args.ask_pass, ask_become_pass=args.ask_become_pass)
         inventory = load(args.inventory[0])
@@ -57,6 +49,23 @@ def load_cluster(
         sys.stderr.write(f"ERROR: {error}\n{unchanged}\n")
         return None
     return inventory
+
+
+def require_inventory(args: argparse.Namespace) -> None:
+    if not args.inventory:
+        args.parser.error("No inventory was given. Name it with `-i FILE`.\n       To write one, run `requorum init`.")
+
+
+def remember_request(args: argparse.Namespace) -> None:
+    """Base the advised commands on the first inventory and the options for its logins."""
+    request = Request(
+        inventory=str(args.inventory[0]),
+        reports=str(getattr(args, "reports", None) or ""),
+        ask_pass=args.ask_pass,
+        ask_become_pass=args.ask_become_pass,
+        typed=invocation.current().typed,
+    )
+    invocation.remember(request)
 
 
 def warn(label: str, *messages: str) -> None:

@@ -1,18 +1,24 @@
-"""`check --prometheus`: write the results for node_exporter's textfile collector.
+"""`--prometheus`: write the results for node_exporter's textfile collector.
 
-Every sample has a `cluster` label, so the files of several checks can share a directory. An unknown figure has no sample.
+Every sample has a `cluster` label, and no two commands write the same metric, so that their files can share a directory.
+An unknown figure has no sample.
 """
 
 from __future__ import annotations
 
 import os
-from collections.abc import Iterator, Sequence
+import sys
+import time
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import suppress
 from pathlib import Path
 
-from requorum.audit.journal.records import PerformanceMeasured
+from requorum.audit.journal.records import PerformanceMeasured, RestoreTested
 from requorum.audit.report.performance import sync_seconds
 from requorum.common.files import atomic_file
+from requorum.common.times import parse_time
 from requorum.plugin.fleet.entries import Entry
+from requorum.plugin.outcome import NONE_CHOSEN
 from requorum.run.verdict import Verdict
 
 GAUGES = {
@@ -32,26 +38,61 @@ GAUGES = {
     "member_database_in_use_bytes": "The size that the member's database would have after a defragmentation.",
     "finding": "1 for each finding about the speed or the size of a member.",
 }
-"""The help text of each metric, by its name after `requorum_`."""
+"""The help text of each metric of a check, by its name after `requorum_`."""
+ALL_GAUGES = {
+    **GAUGES,
+    "backup_success": "Whether a complete backup was saved and verified.",
+    "backup_run_timestamp_seconds": "When the attempt to take a backup ended.",
+    "restore_test_success": "Whether the newest backup was restored in a sandbox, and is recent and complete.",
+    "restore_test_timestamp_seconds": "When the restore test ended.",
+    "restore_test_backup_timestamp_seconds": "When the tested backup was taken.",
+    "restore_test_keys": "The number of keys in the manifest of the tested backup.",
+    "restore_test_seconds": "How long each phase of the restore test took.",
+}
+
+Samples = Iterator[tuple[str, str, float | None]]
+"""The name, the further labels and the value of each sample of one cluster."""
+Sampler = Callable[[Entry, float], Samples]
 
 
-def render_metrics(entries: Sequence[Entry], now: float) -> str:
+def render_metrics(entries: Sequence[Entry], now: float, sampler: Sampler) -> str:
     """Return the metrics in Prometheus's text format."""
-    samples: dict[str, dict[str, float]] = {name: {} for name in GAUGES}
+    samples: dict[str, dict[str, float]] = {name: {} for name in ALL_GAUGES}
     for entry in entries:
         cluster = _escape(entry.name)
-        for name, labels, value in _samples(entry, now):
+        for name, labels, value in sampler(entry, now):
             if value is not None:
                 samples[name].setdefault(f'cluster="{cluster}"{labels}', value)
     lines = []
     for name, values in samples.items():
         if values:
-            lines += [f"# HELP requorum_{name} {GAUGES[name]}", f"# TYPE requorum_{name} gauge"]
+            lines += [f"# HELP requorum_{name} {ALL_GAUGES[name]}", f"# TYPE requorum_{name} gauge"]
             lines += [f"requorum_{name}{{{labels}}} {value}" for labels, value in values.items()]
     return "".join(f"{line}\n" for line in lines)
 
 
-def _samples(entry: Entry, now: float) -> Iterator[tuple[str, str, float | None]]:
+def backup_samples(entry: Entry, now: float) -> Samples:
+    yield "backup_success", "", _success_of(entry)
+    yield "backup_run_timestamp_seconds", "", int(now)
+
+
+def restore_test_samples(entry: Entry, now: float) -> Samples:
+    yield "restore_test_success", "", _success_of(entry)
+    yield "restore_test_timestamp_seconds", "", int(now)
+    tested: RestoreTested = entry.findings.document.get("restore_test", RestoreTested())
+    if tested.taken_at:
+        yield "restore_test_backup_timestamp_seconds", "", int(parse_time(tested.taken_at).timestamp())
+    yield "restore_test_keys", "", tested.keys
+    for phase, seconds in tested.seconds.items():
+        yield "restore_test_seconds", f',phase="{_escape(phase)}"', seconds
+
+
+def _success_of(entry: Entry) -> int | None:
+    """Return None if the work does not apply to this kind of cluster: 1 would be untrue, and 0 would alert for ever."""
+    return None if entry.exit == NONE_CHOSEN else int(entry.exit == 0)
+
+
+def check_samples(entry: Entry, now: float) -> Samples:
     status = entry.findings.status
     yield "check_success", "", int(entry.exit == 0)
     yield "check_timestamp_seconds", "", int(now)
@@ -68,7 +109,7 @@ def _samples(entry: Entry, now: float) -> Iterator[tuple[str, str, float | None]
         yield from _performance_samples(status.performance)
 
 
-def _performance_samples(measured: PerformanceMeasured) -> Iterator[tuple[str, str, float | None]]:
+def _performance_samples(measured: PerformanceMeasured) -> Samples:
     for member in measured.members:
         label = f',member="{_escape(member.host)}"'
         yield "member_commit_seconds", label, member.commit_seconds
@@ -84,8 +125,25 @@ def _escape(label: str) -> str:
     return label.replace("\\", r"\\").replace('"', r"\"")  # a name has no line break
 
 
-def write_metrics(path: Path, text: str) -> None:
-    """Replace the file atomically with one that node_exporter's user can read. Raises OSError."""
-    with atomic_file(path) as file:
-        os.fchmod(file.fileno(), 0o644)  # whatever the umask
-        file.write(text.encode(errors="replace"))
+SAMPLERS: dict[str, Sampler] = {"backup": backup_samples, "restore test": restore_test_samples}
+"""By the noun of each task."""
+
+
+def publish(path: Path, entries: Sequence[Entry], inventories: Sequence[object], sampler: Sampler) -> bool:
+    """Replace the file atomically with one that node_exporter's user can read, and return whether that worked.
+
+    If the command ended before it had any entries, each of the `inventories` on its command line counts as failed.
+    """
+    entries = entries or [Entry(str(inventory)) for inventory in inventories]
+    text = render_metrics(entries, time.time(), sampler)
+    try:
+        with atomic_file(path) as file:
+            os.fchmod(file.fileno(), 0o644)  # whatever the umask
+            file.write(text.encode(errors="replace"))
+    except OSError as error:
+        with suppress(OSError):
+            path.unlink()  # The old metrics may say that all is well.
+        advice = "Check that its directory is writable and has free space."
+        sys.stderr.write(f"ERROR: {path} cannot be written: {error.strerror}. {advice}\n")
+        return False
+    return True

@@ -51,6 +51,14 @@ def path_argument(text: str) -> Path:
     return Path(os.path.expanduser(text))
 
 
+def metrics_file(text: str) -> Path:
+    """Return the value of --prometheus as the path of the file to replace."""
+    path = path_argument(text)
+    if text.endswith("/") or (os.path.exists(path) and not os.path.isfile(path)):
+        raise argparse.ArgumentTypeError(f"expected a regular file, such as DIR/requorum.prom, found {text!r}")
+    return Path(os.path.realpath(path))
+
+
 def identities_of(args: argparse.Namespace) -> tuple[Path, ...]:
     """Return the paths given with --identity, or exit with a usage error."""
     parser: Parser = args.parser

@@ -7,12 +7,11 @@ import os
 import signal
 from contextlib import suppress
 from functools import partial
-from pathlib import Path
 from typing import Any
 
 from requorum.cli import json_output, results
 from requorum.cli.cluster import count_of
-from requorum.cli.parser import Parser, path_argument
+from requorum.cli.parser import Parser, metrics_file
 from requorum.common import bundle
 from requorum.common.imports import quick_imports
 from requorum.common.options import MODES, OPTIONS, Option
@@ -85,7 +84,7 @@ def add_arguments(parser: Parser, name: str) -> None:
     parser.add_argument("-i", "--inventory", **inventory)
     if name == "check":
         add(options.pop("forks"))
-        parser.add_argument("--prometheus", metavar="FILE", type=_metrics_file, help="write metrics for node_exporter")
+        parser.add_argument("--prometheus", metavar="FILE", type=metrics_file, help="write metrics for node_exporter")
         text = "keep the reports of only the newest N checks"
         parser.add_argument("--keep", metavar="N", type=count_of("checks"), help=text)
     add(options.pop("reports"))
@@ -110,13 +109,6 @@ def _workers(text: str) -> str:
     if not (text.isdecimal() or text in ("auto", "logical")):
         raise argparse.ArgumentTypeError(f"expected a number of workers, such as 3, found {text!r}")
     return text
-
-
-def _metrics_file(text: str) -> Path:
-    path = path_argument(text)
-    if text.endswith("/") or (os.path.exists(path) and not os.path.isfile(path)):
-        raise argparse.ArgumentTypeError(f"expected a regular file, such as DIR/requorum.prom, found {text!r}")
-    return Path(os.path.realpath(path))
 
 
 def pytest_arguments(args: argparse.Namespace, directory: str, *mode: str) -> list[str]:

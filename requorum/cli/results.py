@@ -3,11 +3,8 @@
 from __future__ import annotations
 
 import argparse
-import sys
 import time
 from collections.abc import Callable, Sequence
-from contextlib import suppress
-from pathlib import Path
 from typing import TYPE_CHECKING
 
 from requorum.cli.cluster import FAILED, warn
@@ -51,21 +48,27 @@ def run_and_deliver(args: argparse.Namespace, run: Callable[[list[object]], int]
     finally:
         entries = observer.entries(args.inventory, code)
         if args.json and args.tests == ("checks/",):
-            clusters = [{**_describe(entry), **_describe_status(entry)} for entry in entries]
-            args.document["clusters"] = clusters
-            for field in ("codes", "next"):
-                args.document[field] = list(dict.fromkeys(text for cluster in clusters for text in cluster[field]))
+            add_clusters(args.document, [{**describe_entry(entry), **_describe_status(entry)} for entry in entries])
         elif args.json and entries:
-            args.document.update(_describe(entries[0]))
-        if args.prometheus and (error := _publish(args.prometheus, entries, args.inventory)):
-            sys.stderr.write(f"ERROR: {error}\n")
-            code = code or FAILED
+            args.document.update(describe_entry(entries[0]))
+        if args.prometheus:
+            from requorum.cli import metrics
+
+            if not metrics.publish(args.prometheus, entries, args.inventory, metrics.check_samples):
+                code = code or FAILED
     if args.keep:
         _remove_old_checks(entries, args.keep)
     return code
 
 
-def _describe(entry: Entry) -> Document:
+def add_clusters(document: Document, clusters: list[Document]) -> None:
+    """Add the result of each cluster to a command's document, with the codes and the advice of them all."""
+    document["clusters"] = clusters
+    for field in ("codes", "next"):
+        document[field] = list(dict.fromkeys(text for cluster in clusters for text in cluster[field]))
+
+
+def describe_entry(entry: Entry) -> Document:
     from requorum.audit.report.render import RenderError
     from requorum.audit.report.result import describe_run
 
@@ -76,7 +79,7 @@ def _describe(entry: Entry) -> Document:
             fields.update(describe_run(directory), exit=int(entry.exit_code))
         except (OSError, RenderError) as error:
             fields["message"] = f"The journal in {directory} cannot be read: {error}"
-    return fields
+    return fields | entry.findings.document
 
 
 def _describe_status(entry: Entry) -> Document:
@@ -93,20 +96,6 @@ def _describe_status(entry: Entry) -> Document:
 
 def _format_time(seconds: int | None) -> str:
     return "" if seconds is None else time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(seconds))
-
-
-def _publish(path: Path, entries: Sequence[Entry], inventories: Sequence[str]) -> str:
-    """Write the metrics. If that fails, remove the old ones, which may say that all is well, and return the error."""
-    from requorum.cli.metrics import render_metrics, write_metrics
-    from requorum.plugin.fleet.entries import Entry
-
-    try:
-        write_metrics(path, render_metrics(entries or [Entry(inventory) for inventory in inventories], time.time()))
-    except OSError as error:
-        with suppress(OSError):
-            path.unlink()
-        return f"{path} cannot be written: {error.strerror}. Check that its directory is writable and has free space."
-    return ""
 
 
 def _remove_old_checks(entries: Sequence[Entry], keep: int) -> None:

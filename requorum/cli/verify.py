@@ -8,10 +8,12 @@ import re
 import shlex
 import sys
 import time
+from contextlib import suppress
 from pathlib import Path
 from typing import TYPE_CHECKING
 
 from requorum.audit.stdout import show
+from requorum.cli import fleet
 from requorum.cli.cluster import count_of, load_cluster, location_argument, warn
 from requorum.cli.json_output import Document, add_option
 from requorum.cli.parser import USAGE_ERROR, Parser, identities_of, path_argument
@@ -21,8 +23,10 @@ from requorum.common.parsing.location import Location
 
 if TYPE_CHECKING:
     from requorum.hosts.procedures.backup.restore_test import RestoreTestResult
+    from requorum.inventory import Inventory
 
 SUMMARY = "check that a run, a backup or a snapshot is intact"
+USAGE = "%(prog)s PATH [-i FILE] [options]\n       %(prog)s -i FILE|DIR [options]"
 DETAILS = """\
 Check a run's journal, files, backups and signature against its seal, a backup
 against its manifest, or a snapshot against its checksum. With -i, also start
@@ -35,6 +39,7 @@ exit codes:
 
 examples:
   requorum verify -i prod.yaml --identity key --keep 12
+  requorum verify -i inventories/ --identity key --prometheus verify.prom
   requorum verify reports/prod/20260314T021500Z
   requorum verify reports/prod/20260314T021500Z --allowed-signers signers
   requorum verify backups/prod-20260314T021500Z
@@ -53,7 +58,8 @@ def add_arguments(parser: Parser) -> None:
         help="a run's directory, a snapshot, or a backup, also in S3",
     )
     add("--identity", action="append", metavar="FILE", help="decrypt the backup with this private key")
-    parser.add_inventory("test a restore on these hosts")
+    parser.add_inventory("test a restore on these hosts (repeatable without PATH)")
+    fleet.add_arguments(parser)
     add("--keep", metavar="N", type=count_of("tests"), help="keep the reports of only the newest N restore tests")
     parser.add_options("reports", "reason", "ask-pass", "ask-become-pass")
     add("--allowed-signers", metavar="FILE", type=path_argument, help="require a signature by one of these SSH keys")
@@ -68,8 +74,13 @@ def run(args: argparse.Namespace) -> int:
 
     if args.directory is None:
         return _test_newest(args)
-    if args.keep or args.reports or args.reason:
-        args.parser.error("--keep, --reports and --reason apply only to the test of the newest backup. Omit PATH.")
+    if args.keep or args.reports or args.reason or args.prometheus or args.forks:
+        flags = "--keep, --reports, --reason, --prometheus and --forks"
+        args.parser.error(f"{flags} apply only to the test of the newest backup. Omit PATH.")
+    if fleet.is_fleet(args):
+        args.parser.error(
+            "A PATH is tested on one cluster. Give one inventory, or omit PATH to test each newest backup."
+        )
     if not isinstance(args.directory, Path) or is_backup(args.directory):
         return _verify_data(args, "backup")
     if os.path.exists(args.directory) and not os.path.isdir(args.directory):
@@ -109,19 +120,44 @@ def run(args: argparse.Namespace) -> int:
 
 
 def _test_newest(args: argparse.Namespace) -> int:
-    from requorum.audit.progress_display import ProgressDisplay
-    from requorum.hosts.procedures.backup.restore_test import run_restore_test
-    from requorum.plugin import signals
+    from requorum.offline.backups.encryption import IdentityError, load_identities
 
     if not args.inventory:
         args.parser.error("Name a PATH to verify, or give `-i FILE` to test that cluster's newest backup.")
     if args.digest or args.allowed_signers:
         args.parser.error("--digest and --allowed-signers need the PATH of a run.")
     identities = identities_of(args)
-    instead = "k3s and RKE2 take their own snapshots. Check one with `requorum verify FILE`."
-    inventory = load_cluster(args, "restore test", "Nothing was checked.", ("hosts", "statefulset"), instead)
-    if inventory is None:
-        return USAGE_ERROR
+    if fleet.is_fleet(args):
+        with suppress(IdentityError):  # Each test that needs the key reports it.
+            load_identities(identities)  # A pipe can be read only once, so the children inherit its content.
+    task = fleet.Task(
+        noun="restore test",
+        run=_test_one,
+        success="restore-tested",
+        unchanged="Nothing was checked.",
+        kinds=("hosts", "statefulset"),
+        instead="k3s and RKE2 take their own snapshots. Check one with `requorum verify FILE`.",
+        columns=("backup age", "keys", "duration"),
+        figures=_figures,
+    )
+    return fleet.run(args, task)
+
+
+def _figures(document: Document) -> tuple[str, ...]:
+    from requorum.common.times import age
+
+    tested = document.get("restore_test")
+    if tested is None or tested.age_seconds is None:
+        return ()
+    return age(max(0, tested.age_seconds)), str(tested.keys), f"{sum(tested.seconds.values()):.1f} s"
+
+
+def _test_one(args: argparse.Namespace, inventory: Inventory) -> int:
+    from requorum.audit.progress_display import ProgressDisplay
+    from requorum.hosts.procedures.backup.restore_test import run_restore_test
+    from requorum.plugin import signals
+
+    identities = identities_of(args)
     reports = path_argument(args.reports or "reports")
     signals.install_handlers()
     with ProgressDisplay(sys.stdout).running():

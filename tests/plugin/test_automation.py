@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from requorum.cli.metrics import GAUGES
+from requorum.cli.metrics import ALL_GAUGES
 from tests.plugin.fleets import inventory, with_hook
 from tests.plugin.machine_output import REFERENCE, document_of, samples
 
@@ -93,4 +93,4 @@ def test_unwritten_metrics_fail_a_check_that_passed(tmp_path: Path) -> None:
 
 
 def test_every_metric_is_documented() -> None:
-    assert [name for name in GAUGES if f"`requorum_{name}`" not in REFERENCE] == []
+    assert [name for name in ALL_GAUGES if f"`requorum_{name}`" not in REFERENCE] == []

@@ -1,1 +1,1 @@
-"""Check several clusters at once. Each gets a forked copy of this pytest, and so its own run, journal and report."""
+"""Check, back up or test several clusters at once. Each gets a forked copy of this process, and so its own run."""

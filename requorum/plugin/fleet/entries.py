@@ -5,15 +5,17 @@ from __future__ import annotations
 import os
 from dataclasses import dataclass, field
 from pathlib import Path
+from typing import Any
 
 import pytest
 
 from requorum.audit.integrity.seal import REPORT
 from requorum.audit.journal.file import JournalError
+from requorum.common.text import visible
 from requorum.inventory import Inventory, InventoryError, load
 from requorum.plugin.cluster import cluster_of
 from requorum.plugin.outcome import INTERRUPTED, tally
-from requorum.plugin.output.layout import flatten
+from requorum.plugin.output.layout import flatten, wrap
 from requorum.remote.credentials import CredentialsError, current
 from requorum.remote.etcd_login import collect_passwords
 from requorum.run.base_run import BaseRun
@@ -34,6 +36,8 @@ class Findings:
     skipped: int = 0
     directory: Path | None = None
     """The run's directory; None if the run has no journal."""
+    document: dict[str, Any] = field(default_factory=dict)
+    """What a backup or a restore test of this cluster alone would add to its JSON document."""
 
 
 def findings_of(run: BaseRun) -> Findings:
@@ -57,7 +61,7 @@ class Entry:
     inventory: Inventory | None = None
     """None if it cannot be used. `output` then says why."""
     exit: int | None = None
-    """The exit code of its checks; negative if they were killed, and None if they have not ended."""
+    """The exit code of its job; negative if that was killed, and None if it has not ended."""
     output: str = ""
     findings: Findings = field(default_factory=Findings)
 
@@ -68,8 +72,13 @@ class Entry:
 
     @property
     def exit_code(self) -> int:
-        """The exit code to report. Checks that were killed or never started count as interrupted."""
+        """The exit code to report. A job that was killed or never started counts as interrupted."""
         return INTERRUPTED if self.exit is None or self.exit < 0 else self.exit
+
+    def reject(self, reason: str) -> None:
+        """Record that no job can run for this inventory."""
+        self.exit = pytest.ExitCode.USAGE_ERROR
+        self.output = wrap(visible(reason), "ERROR: ")
 
 
 ENTRIES = pytest.StashKey[list[Entry]]()
@@ -88,23 +97,29 @@ def read_entries(given: list[str], start: Path) -> list[Entry]:
                 file.name for file in (start / path).iterdir() if file.suffix in SUFFIXES and file.name[0] != "."
             )
         except OSError as error:
-            entries.append(Entry(path, output=f"{path} cannot be listed: {error.strerror}."))
+            entries.append(_unusable(path, f"{path} cannot be listed: {error.strerror}."))
             continue
         if not names:
-            entries.append(Entry(path, output=f"{path} contains no inventory: no name ends in .yaml or .yml."))
+            entries.append(_unusable(path, f"{path} contains no inventory: no name ends in .yaml or .yml."))
         for name in names:
             entries.append(_read(str(Path(path, name)), start, entries))
     return entries
+
+
+def _unusable(path: str, reason: str) -> Entry:
+    entry = Entry(path)
+    entry.reject(reason)
+    return entry
 
 
 def _read(path: str, start: Path, earlier: list[Entry]) -> Entry:
     try:
         inventory = load(start / path)
         if first := next((entry for entry in earlier if entry.inventory and entry.name == inventory.cluster), None):
-            twice = f"More than one inventory describes cluster {first.name}. Only {first.path} was checked."
-            return Entry(path, output=f"{twice}\nGive each cluster once, and under a name of its own.")
+            twice = f"More than one inventory describes cluster {first.name}. Only {first.path} was used."
+            return _unusable(path, f"{twice}\nGive each cluster once, and under a name of its own.")
         if (auth := inventory.etcd.auth) and auth.password_source not in current().etcd_passwords:
             collect_passwords([auth])  # a variable can be read only once
     except (InventoryError, CredentialsError) as error:
-        return Entry(path, output=str(error))
+        return _unusable(path, str(error))
     return Entry(path, inventory)

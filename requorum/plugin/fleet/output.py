@@ -1,4 +1,4 @@
-"""The output of a fleet's checks: a line as each cluster ends, the failures, the reports, one table, and `--junit-xml`."""
+"""The output of a fleet: a line as each cluster ends, the failures, the reports, one table, and `--junit-xml`."""
 
 from __future__ import annotations
 
@@ -32,6 +32,8 @@ _RESULTS: dict[int | None, str] = {
 def result_of(entry: Entry) -> str:
     if entry.exit is not None and entry.exit < 0:
         return "KILLED"
+    if outcome := str(entry.findings.document.get("class", "")):
+        return outcome if entry.exit in (DONE, NONE_CHOSEN) else outcome.upper()
     if entry.exit == FAILED and entry.findings.failed:
         return f"{entry.findings.failed} FAILED"
     return _RESULTS.get(entry.exit, "ERROR")

@@ -15,7 +15,7 @@ import pytest
 from lab import Lab
 from lab.binaries import unpack_debian
 from requorum.audit.journal.records import MemberMeasured, PerformanceFinding, PerformanceMeasured
-from requorum.cli.metrics import GAUGES, render_metrics
+from requorum.cli.metrics import GAUGES, check_samples, render_metrics
 from requorum.common.times import parse_time
 from requorum.plugin.fleet.entries import Entry, Findings
 from requorum.run.cluster_status import ClusterStatus
@@ -43,7 +43,9 @@ def test_promtool_accepts_the_metrics_of_a_fleet(promtool: str) -> None:
     finding = PerformanceFinding("warning", "disk-slow", "m0", "", "")
     status = replace(status, performance=PerformanceMeasured((member,), (finding,)))
     entries = [Entry(name, exit=0, findings=Findings(status)) for name in ("prod", "test")]
-    assert_complete_and_valid(promtool, render_metrics([*entries, Entry('a "wrong"\\\npäth', exit=4)], 1.5e9))
+    assert_complete_and_valid(
+        promtool, render_metrics([*entries, Entry('a "wrong"\\\npäth', exit=4)], 1.5e9, check_samples)
+    )
 
 
 def test_a_script_follows_an_outage(labs: Callable[..., Lab], tmp_path: Path, promtool: str) -> None:

@@ -13,7 +13,7 @@ from requorum.audit.journal.records import Run
 from requorum.audit.report.builder import build_report
 from requorum.audit.report.html import render_page
 from requorum.audit.report.summary import render_summary
-from requorum.cli.metrics import render_metrics
+from requorum.cli.metrics import check_samples, render_metrics
 from requorum.common.consent import Consent
 from requorum.common.decisions import UNDECIDED
 from requorum.common.problems import Problem
@@ -356,7 +356,7 @@ def test_the_findings_reach_the_page_the_summary_and_the_metrics(measure, new_ru
     assert [one["sync_p99_seconds"] for one in summary["members"]] == [0.002, 4.096, 0.002]
     assert summary["findings"][0]["code"] == "disk-slow"
     status = ClusterStatus(performance=performance.as_record())
-    metrics = render_metrics([Entry("prod", findings=Findings(status))], 0)
+    metrics = render_metrics([Entry("prod", findings=Findings(status))], 0, check_samples)
     assert 'requorum_finding{cluster="prod",member="m2",code="disk-slow",severity="failure"} 1' in metrics
     assert 'requorum_member_commit_seconds{cluster="prod",member="m2"} 3' in metrics
 
