@@ -8,6 +8,7 @@ import sys
 from pathlib import Path
 
 import pytest
+import yaml
 
 from lab import checksums, writer
 from requorum.common.parsing.location import S3Url, parse_location
@@ -35,9 +36,22 @@ def test_a_backup_is_started_in_a_sandbox(labs: Labs, s3_url: S3Url, tmp_path: P
     tested = requorum(*test, "--identity", key)
     assert tested["exit"] == 0
     assert f"{keys} keys at revision {saved['manifest']['revision']}" in tested["restored"]
+
+    inventory = tmp_path / "inventory.yaml"
+    settings = yaml.safe_load(lab.inventory_path.read_text())
+    settings["backup"]["to"] = str(s3_url)
+    inventory.write_text(yaml.safe_dump(settings))
+    test_newest = ("verify", "-i", inventory, "--identity", key, "--reports", tmp_path / "reports")
+    newest = requorum(*test_newest)
+    assert (newest["exit"], newest["restore_test"]["backup"], newest["restore_test"]["keys"]) == (0, str(backup), keys)
+    phases = ["download and decryption", "verification", "transfer", "restore", "start"]
+    assert list(newest["restore_test"]["seconds"]) == phases
+    assert requorum("verify", newest["directory"])["class"] == "intact"
     assert checksums.changes(before, lab.checksums()) == []
     assert [requorum(*test)["class"], requorum("verify", backup)["class"]] == ["unusable", "intact"]
 
     S3Client(s3_url).call("put_object", backup / "snapshot.db.zst.age", Body=b"age-encryption.org/v1\n")
     damaged = requorum(*test, "--identity", key)
     assert (damaged["class"], damaged["restored"]) == ("damaged", "")
+    failed = requorum(*test_newest)
+    assert (failed["exit"], failed["codes"]) == (1, ["backup-unusable"])
