@@ -171,6 +171,8 @@ def _show(outcome: Outcome) -> None:
     ]
     print(f"{'SAVED':{LABEL_WIDTH}}{outcome.backup.location}")
     print(labelled("verified", f"{', '.join(contents)}."))
+    for need in manifest.needs:
+        print(labelled("needs", need))
     if outcome.pruned.removed:
         print(labelled("removed", f"{plural(len(outcome.pruned.removed), 'older backup')}."))
     for path in outcome.pruned.before_restore:

@@ -128,6 +128,7 @@ class Snapshot:
     """If there is a choice between a rescue and intact data, the one that was not taken, with its command."""
     uncertain_file: str = ""
     """Where this run has listed the uncertain keys of a rescue."""
+    is_openshift: bool = False
     is_k3s: bool = False
     """It is the data of k3s or RKE2."""
 

@@ -104,6 +104,8 @@ class CopyConfiguration(CopyTree):
     """The files outside the directory that contain settings."""
     optional: tuple[str, ...] = ()
     """The files that the settings refer to. A reprovisioned host may not have its certificates yet."""
+    withheld: tuple[str, ...] = field(default=(), repr=False)
+    """The files that must not be in the copy, even if they are in the directory."""
 
     def describe(self) -> str:
         files = " ".join(map(quote, (*self.required, *self.optional)))
@@ -111,7 +113,7 @@ class CopyConfiguration(CopyTree):
 
     def act(self) -> str:
         fill = [call("fill_configuration_copy", self.source, f"{self.to}.part/{OTHER_FILES}")]
-        for need, paths in (("required", self.required), ("optional", self.optional)):
+        for need, paths in (("required", self.required), ("optional", self.optional), ("withheld", self.withheld)):
             fill += [f"{need} {quote(path)} {location(path)}" for path in paths]
         return shell_script("hosts/changes/copy_configuration.sh") + self._copy_tree(" ".join(fill))
 

@@ -2,8 +2,8 @@
 # Fill a backup of the configuration: a directory, and files from elsewhere. It needs copy_tree.sh.
 
 # This is a command for `copy_tree`. After the two directories, three arguments describe each file:
-# `required` or `optional`, its usual path, and its location. The location differs from the path if
-# the file is the manifest of a stopped pod.
+# `required`, `optional` or `withheld`, its usual path, and its location. The location differs from
+# the path if the file is the manifest of a stopped pod. Withheld files come last.
 fill_configuration_copy() {
     local source=$1 other_files_dir=$2
     shift 2
@@ -15,7 +15,10 @@ fill_configuration_copy() {
     while (($# > 0)); do
         local need=$1 path=$2 location=$3
         shift 3
-        if [ "$need" = required ] || [ -f "$path" ]; then
+        if [ "$need" = withheld ]; then
+            # It is found by its content, because a symlink may have brought it in.
+            find "${other_files_dir%/*}" -type f -exec cmp -s "$location" {} \; -delete || return 1
+        elif [ "$need" = required ] || [ -f "$path" ]; then
             copy_other_file "$location" "$other_files_dir$path" || return 1
         fi
     done

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path, PurePosixPath
 from typing import NamedTuple
@@ -124,10 +124,10 @@ def _raft_position(facts: HostFacts) -> str:
     return _wal_position(facts) or (f"{status.raft_term}.{status.raft_index}-" if status is not None else "")
 
 
-def fetch_copy(facts: HostFacts, copy: PurePosixPath, label: str, paths: BackupPaths, size: int = 0) -> list[Change]:
+def fetch_copy(host: str, copy: PurePosixPath, label: str, paths: BackupPaths, size: int = 0) -> list[Change]:
     """Fetch a copy to the control node, so that one backup is stored away from the host."""
-    archive = paths.fetched_copy(facts.name, label)
-    return [FetchTree(facts.name, str(copy), str(archive), size=size)] if archive else []
+    archive = paths.fetched_copy(host, label)
+    return [FetchTree(host, str(copy), str(archive), size=size)] if archive else []
 
 
 def copy_of(path: str, backup: PurePosixPath) -> PurePosixPath:
@@ -141,10 +141,12 @@ def _is_in_tree(path: str) -> bool:
     return PurePosixPath(path).is_relative_to(CONFIGURATION) and "/../" not in path
 
 
-def back_up_configuration(facts: HostFacts, paths: BackupPaths, more: Iterable[str] = ()) -> list[Change]:
+def back_up_configuration(
+    facts: HostFacts, paths: BackupPaths, more: Iterable[str] = (), withheld: Sequence[str] = ()
+) -> list[Change]:
     """Copy /etc/etcd, every file with settings, and the certificates and keys that they refer to, with owners and modes.
 
-    The files in `more` are copied too, if they exist.
+    The files in `more` are copied too, if they exist. Those in `withheld` are left out.
     """
     conf, baseline = facts.conf, facts.baseline
     created = [path for path, checksum in baseline.files if not checksum] if baseline else []
@@ -154,10 +156,19 @@ def back_up_configuration(facts: HostFacts, paths: BackupPaths, more: Iterable[s
         settings = ()
     required = tuple(path for path in settings if not _is_in_tree(path))
     extra = {path for path in (*more, *facts.unit.forces) if path.startswith("/")} - set(required)
-    optional = tuple(sorted(path for path in {*conf.referenced_files, *extra} if not _is_in_tree(path)))
-    tree = (facts.name, str(CONFIGURATION), str(paths.configuration))
-    copy = CopyConfiguration(*tree, required=required, optional=optional) if required or optional else CopyTree(*tree)
-    return [copy, *fetch_copy(facts, paths.configuration, "config", paths)]
+    return back_up_files(facts.name, paths, {*conf.referenced_files, *extra}, withheld, required)
+
+
+def back_up_files(
+    host: str, paths: BackupPaths, files: Iterable[str], withheld: Sequence[str], required: tuple[str, ...] = ()
+) -> list[Change]:
+    """Copy /etc/etcd, the `required` files outside it, and those of `files` that exist. Then fetch the copy."""
+    optional = tuple(sorted(path for path in files if not _is_in_tree(path)))
+    tree = (host, str(CONFIGURATION), str(paths.configuration))
+    copy = CopyTree(*tree)
+    if required or optional or withheld:
+        copy = CopyConfiguration(*tree, required=required, optional=optional, withheld=tuple(withheld))
+    return [copy, *fetch_copy(host, paths.configuration, "config", paths)]
 
 
 def restore_configuration(facts: HostFacts, paths: BackupPaths, saved: EtcdConfig) -> list[Change]:
@@ -204,7 +215,7 @@ def back_up_data(facts: HostFacts, paths: BackupPaths) -> list[Change]:
         copy = CopyTree(
             facts.name, source, str(place), size=size, saves_status=has_database, saves_hash=has_database and can_hash
         )
-        changes += [copy, *fetch_copy(facts, place, label, paths, size)]
+        changes += [copy, *fetch_copy(facts.name, place, label, paths, size)]
     return changes
 
 
@@ -232,4 +243,4 @@ def save_snapshot(facts: HostFacts, paths: BackupPaths, when: str) -> list[Chang
     save = provider.save_snapshot(facts, str(place)) if provider else SaveSnapshot(facts.name, str(place))
     if isinstance(save, SaveSnapshot):
         save = replace(save, size=size, saves_status=True)
-    return [save, *fetch_copy(facts, place, label, paths, size)]
+    return [save, *fetch_copy(facts.name, place, label, paths, size)]

@@ -156,6 +156,8 @@ class Manifest:
     peer_urls: tuple[str, ...] = ()
     """Those of all members. They distinguish two clusters on the same hosts."""
     checkpoint: Checkpoint | None = None
+    needs: tuple[str, ...] = ()
+    """What a rebuilt Kubernetes control plane needs besides this backup, as texts for the operator."""
 
     @property
     def is_encrypted(self) -> bool:

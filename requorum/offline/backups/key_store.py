@@ -141,6 +141,10 @@ class SnapshotStore:
         return any(location and location.key.startswith(KUBERNETES_PREFIXES) for location in first)
 
     @property
+    def is_openshift(self) -> bool:
+        return any(self.between(b"/openshift.io/", b"/openshift.io0"))
+
+    @property
     def is_k3s(self) -> bool:
         """Whether it has the key in which k3s and RKE2 keep their certificates."""
         return self.is_kubernetes and any(self.between(b"/bootstrap/", b"/bootstrap0"))

@@ -117,6 +117,7 @@ def describe(database: Database, path: Path, label: str) -> Snapshot:
         modified_at=path.stat().st_mtime,
         is_kubernetes=store.is_kubernetes,
         is_k3s=store.is_k3s,
+        is_openshift=store.is_openshift,
         patroni=store.patroni,
         auth_enabled=db.auth_enabled,
         etcd_version=database.etcd_version,

@@ -34,6 +34,7 @@ class Staging:
         self._suffix = ENCRYPTED if recipients else ""
         in_place = None if recipients else new.directory
         self.is_temporary = in_place is None
+        self.is_encrypted = bool(recipients)
         self.directory = in_place or self._cleanup.enter_context(temp_directory())
 
     def close(self) -> None:

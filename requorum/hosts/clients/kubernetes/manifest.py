@@ -27,6 +27,11 @@ def _occurrences(text: str, flag: str) -> list[re.Match[str]]:
     return list(re.finditer(rf"""(?<![\w-]){re.escape(flag)}{_BEFORE_VALUE}([^\s"'\\]*[^\s"'\\,])""", code))
 
 
+def flag_values(text: str, flag: str) -> list[str]:
+    """Return every value of a flag that may be repeated."""
+    return [match[1] for match in _occurrences(text, flag)]
+
+
 def flag_value(text: str, flag: str, default: str = "") -> str:
     """Return the value of a flag. The last occurrence counts."""
     matches = _occurrences(text, flag)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack
+from contextlib import ExitStack, closing
 from dataclasses import dataclass
 from datetime import datetime
 from pathlib import Path, PurePosixPath
@@ -24,6 +24,7 @@ from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.facts.shell import CTL
 from requorum.hosts.facts.state.v2_api import CTL2
 from requorum.hosts.operations import backup as operations
+from requorum.hosts.procedures.backup import control_plane
 from requorum.hosts.procedures.backup import rules as backup_source
 from requorum.hosts.procedures.backup.hosts import describe_cluster, open_remotes, survey_hosts, workspace
 from requorum.hosts.procedures.backup.verification import verify_v2
@@ -56,6 +57,7 @@ class HostJob:
         self._remotes = open_remotes(inventory, cleanup)
         self._workspaces: dict[str, PurePosixPath] = {}
         self._missing: dict[str, str] = {}
+        self._planes: dict[str, control_plane.ControlPlaneFiles] = {}
         self._hashed: dict[str, SavedFile] = {}
         self.warnings: list[str] = []
         self.failures: list[str] = []
@@ -72,8 +74,9 @@ class HostJob:
         voters = backup_source.healthy_voters(reached)
         with_v2 = self._may_have_v2_data(voters)
         sources = self._with_space(voters, with_v2)
-        list(self._pool.map(self._save_configuration, reached))
+        list(self._pool.map(self._save_configuration, [facts.name for facts in reached], reached))
         source, snapshot = self._save_snapshot(sources)
+        needs = self._finish_control_plane(snapshot)
         v2_keys, v2_error = self._save_v2(source) if with_v2 else (0 if source.enables_v2 else None, "")
         if has_alarm(source, CORRUPT):
             self.failures.append(f"The CORRUPT alarm is raised, so the data of {source.name} may be wrong.")
@@ -101,6 +104,7 @@ class HostJob:
             consistent_index=snapshot.consistent_index,
             member_ids=tuple(f"{member_id:x}" for member_id in sorted(snapshot.member_ids)),
             checkpoint=take_hosts_checkpoint("backup", now, voters, self._remotes),
+            needs=needs,
         )
 
     def _may_have_v2_data(self, voters: Sequence[HostFacts]) -> bool:
@@ -142,17 +146,40 @@ class HostJob:
         for path in (self._part / name, self._part / f"{name}{backup_dir.PARTIAL}"):
             path.unlink(missing_ok=True)
 
-    def _save_configuration(self, facts: HostFacts) -> None:
-        auth, files = self._inventory.etcd.auth, facts.advisor.definition_files(facts)
+    def _save_configuration(self, host: str, facts: HostFacts | None = None) -> None:
+        """Save a member's files and those of its control plane. A master without a member has no `facts`."""
+        remote = self._remotes[host]
+        auth = self._inventory.etcd.auth
         login = (str(auth.cert), str(auth.key)) if auth and auth.cert else ()
         try:
-            self._apply(operations.back_up_configuration(facts, self._paths(facts.name), (*files, *login)))
-        except (ChangeStoppedError, RemoteError) as error:
-            self._discard(backup_dir.config_archive(facts.name))
-            self._missing[facts.name] = error.found
+            plane = control_plane.find_files(remote, self._inventory, is_encrypted=self._staging.is_encrypted)
+            if facts:
+                files = (*facts.advisor.definition_files(facts), *login, *plane.saved)
+                self._apply(operations.back_up_configuration(facts, self._paths(host), files, plane.withheld))
+            elif plane.saved:
+                self._apply(operations.back_up_files(host, self._paths(host), plane.saved, plane.withheld))
+            self._planes[host] = plane
+        except (ChangeStoppedError, RemoteError, ValueError) as error:
+            self._discard(backup_dir.config_archive(host))
+            self._missing[host] = getattr(error, "found", str(error))
             # A member may be down because its disk has failed. That must not stop `--keep` from freeing space.
-            messages = self.failures if facts.api.is_healthy else self.warnings
-            messages.append(f"The configuration of {facts.name} could not be saved: {_explain(error)}")
+            messages = self.failures if facts and facts.api.is_healthy else self.warnings
+            messages.append(f"The configuration of {host} could not be saved: {_explain(error)}")
+
+    def _finish_control_plane(self, snapshot: Snapshot) -> tuple[str, ...]:
+        """Save the files of the masters that run no etcd. Return what a rebuilt control plane needs besides the backup."""
+        is_expected = snapshot.is_kubernetes and not snapshot.is_openshift
+        for host in self._inventory.masters if is_expected else ():
+            if host.name not in self._inventory.host_names:
+                self._remotes[host.name] = self._cleanup.enter_context(closing(Remote(host)))
+                self._save_configuration(host.name)
+        if is_expected and not any(plane.saved for plane in self._planes.values()):
+            return (control_plane.NOT_FOUND,)
+        hosts_by_need: dict[str, list[str]] = {}
+        for name in sorted(self._planes):
+            for need in self._planes[name].needs:
+                hosts_by_need.setdefault(need, []).append(name)
+        return tuple(f"{', '.join(hosts)}: {need}" for need, hosts in hosts_by_need.items())
 
     def _save_snapshot(self, sources: Sequence[HostFacts]) -> tuple[HostFacts, Snapshot]:
         """Return the first member whose snapshot is verified, and that snapshot. Raises NoBackupError."""

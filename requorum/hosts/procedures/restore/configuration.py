@@ -24,6 +24,8 @@ from requorum.remote.manual import as_root
 
 _ASIDE = {profile.manifest: profile.aside for profile in (KUBEADM, OPENSHIFT)}
 """In the manifest directory, the manifest of a host without data would bootstrap an empty cluster."""
+_KUBEADM_MANIFESTS = (KUBEADM.directory, KUBEADM.parked_directory)
+"""The other manifests are set aside too. The kubelet would also run the copy that tar keeps of a replaced one."""
 _OPEN_TO_ALL = stat.S_IROTH | stat.S_IXOTH
 _UNPACK = "umask 022 && tar -C / -xpf - --backup=numbered && systemctl daemon-reload"
 
@@ -56,6 +58,9 @@ def _original_path(name: str) -> str:
     if path.is_absolute() or ".." in path.parts:
         raise tarfile.TarError(f"the name {name!r} leads outside the archive")
     original = str("/" / path.relative_to(OTHER_FILES) if path.is_relative_to(OTHER_FILES) else CONFIGURATION / path)
+    directory, _, file_name = original.rpartition("/")
+    if directory in _KUBEADM_MANIFESTS and file_name.startswith("kube-"):
+        original = f"{KUBEADM.aside_directory}/{file_name}"
     return _ASIDE.get(original, original).lstrip("/")
 
 

@@ -45,4 +45,4 @@ def back_up_v2(facts: HostFacts, paths: BackupPaths, *, running: bool, deferred:
         loading=seconds_to_load(facts),
         database=str(paths.snapshot("before", facts) / "snapshot.db") if running else "",
     )
-    return [backup, *fetch_copy(facts, paths.v2(facts), paths.v2_label, paths)]
+    return [backup, *fetch_copy(facts.name, paths.v2(facts), paths.v2_label, paths)]
