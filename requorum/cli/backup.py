@@ -10,9 +10,10 @@ from pathlib import Path
 from pkgutil import resolve_name
 from typing import TYPE_CHECKING
 
-from requorum.cli.cluster import FAILED, REFUSED, count_of, destination_argument, load_cluster, warn
+from requorum.cli import fleet
+from requorum.cli.cluster import FAILED, REFUSED, count_of, destination_argument, warn
 from requorum.cli.json_output import Document, add_option
-from requorum.cli.parser import INTERRUPTED, USAGE_ERROR, Parser
+from requorum.cli.parser import INTERRUPTED, USAGE_ERROR, Parser, path_argument
 from requorum.common.parsing.location import S3Url
 
 if TYPE_CHECKING:
@@ -20,7 +21,7 @@ if TYPE_CHECKING:
     from requorum.run.backup.procedure import Outcome
 
 SUMMARY = "take and verify a backup of a working cluster"
-USAGE = "%(prog)s -i FILE [--to DIR] [--keep N] [options]"
+USAGE = "%(prog)s -i FILE|DIR ... [--to DIR] [--keep N] [options]"
 DETAILS = """\
 Save a snapshot, any v2 data, and each member's configuration and certificates
 on this machine or in S3, and verify them. Needs quorum. Does not restart or
@@ -32,6 +33,7 @@ exit codes:
 
 examples:
   requorum backup -i prod.yaml
+  requorum backup -i inventories/ --prometheus backup.prom
   requorum backup -i prod.yaml --to /srv/etcd-backups --keep 14 --keep-monthly 6
   requorum backup -i prod.yaml --to s3://backups/etcd --encrypt-to age1...
 """
@@ -49,7 +51,8 @@ If everyone who can read the bucket may have those secrets, add this line instea
 
 def add_arguments(parser: Parser) -> None:
     add = parser.add_argument
-    parser.add_inventory()
+    text = "the clusters' inventories, or directories of them"
+    add("-i", "--inventory", action="extend", nargs="+", metavar="FILE", type=path_argument, help=text)
     add(
         "--to",
         metavar="DIR",
@@ -73,16 +76,37 @@ def add_arguments(parser: Parser) -> None:
         metavar="BACKUP",
         help="record that the cluster is meant to lack this earlier backup's data",
     )
+    fleet.add_arguments(parser)
     parser.add_options("ask-pass", "ask-become-pass")
     add_option(parser)
 
 
 def run(args: argparse.Namespace) -> int:
-    inventory = load_cluster(
-        args, "backup", _NO_BACKUP, _JOBS, "k3s and RKE2 take their own, with `etcd-snapshot save`."
+    if args.accept_loss_of and fleet.is_fleet(args):
+        args.parser.error("--accept-loss-of names a backup of one cluster. Give only that cluster's inventory.")
+    task = fleet.Task(
+        noun="backup",
+        run=_run_one,
+        success="saved",
+        unchanged=_NO_BACKUP,
+        kinds=_JOBS,
+        instead="k3s and RKE2 take their own, with `etcd-snapshot save`.",
+        columns=("keys", "size", "removed"),
+        figures=_figures,
     )
-    if inventory is None:
-        return USAGE_ERROR
+    return fleet.run(args, task)
+
+
+def _figures(document: Document) -> tuple[str, ...]:
+    from requorum.common.text import size
+
+    if not (manifest := document.get("manifest")):
+        return ()
+    stored = sum(file["size"] for file in manifest["files"].values())
+    return str(manifest["keys"]), size(stored), str(len(document["removed"]))
+
+
+def _run_one(args: argparse.Namespace, inventory: Inventory) -> int:
     args.document["cluster"] = inventory.cluster
     if inventory.backup.to_fault and not args.to:
         reason = f"`backup.to` cannot be used. {inventory.backup.to_fault}"
