@@ -7,7 +7,8 @@ import os
 import subprocess
 import sys
 import tracemalloc
-from datetime import timedelta
+from datetime import datetime, timedelta, timezone
+from types import SimpleNamespace
 
 import pytest
 
@@ -18,7 +19,7 @@ from requorum.offline.backups.format import Backup, Manifest, read_backup
 from requorum.offline.backups.plain_copy import copy_from_backup
 from requorum.offline.backups.retention import Retention
 from requorum.offline.backups.snapshot_file import SnapshotError
-from requorum.offline.backups.stores import s3
+from requorum.offline.backups.stores import base, s3
 from requorum.offline.backups.stores.base import StoreError
 from requorum.offline.backups.stores.s3_client import S3Client
 from requorum.remote.control_lock import LockedError
@@ -75,6 +76,20 @@ def test_a_large_file_passes_in_bounded_memory(s3_url: S3Url) -> None:
         tracemalloc.stop()
     assert peak < 130 << 20
     assert read_backup(open_folder(backup.location)) == backup
+
+
+def test_monthly_backups_outlast_their_successors(s3_url: S3Url, monkeypatch: pytest.MonkeyPatch) -> None:
+    def back_up_on(month: int, day: int) -> list[str]:
+        now = datetime(2021, month, day, tzinfo=timezone.utc)
+        monkeypatch.setattr(base, "datetime", SimpleNamespace(now=lambda _: now))
+        store = open_backups(s3_url, "prod")
+        assert prune(store, save(s3_url), Retention(monthly=2)).warnings == []
+        return [f"{backup.manifest.taken_at:%m-%d}" for backup in store.backups()]
+
+    back_up_on(1, 31)
+    back_up_on(2, 1)
+    assert back_up_on(2, 2) == ["02-02", "01-31"]
+    assert back_up_on(3, 1) == ["03-01", "02-02"]
 
 
 def test_keep_and_the_check_page_and_read_only_manifests(s3_url: S3Url, monkeypatch: pytest.MonkeyPatch) -> None:

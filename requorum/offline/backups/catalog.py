@@ -163,7 +163,8 @@ def _is_superseded(old: Backup, kept: list[Backup], is_intact: Callable[[Backup]
     """Return whether a later backup of the same history is kept, and is complete and undamaged."""
     for backup in kept:
         later = backup.manifest
-        is_same_history = (later.cluster_id, later.history) == (old.manifest.cluster_id, old.manifest.history)
+        histories = (later.history, *later.joined)
+        is_same_history = later.cluster_id == old.manifest.cluster_id and old.manifest.history in histories
         is_later = backup.name > old.name and later.revision >= old.manifest.revision
         if is_same_history and is_later and old.name not in later.lacks and not later.v2_error and is_intact(backup):
             return True

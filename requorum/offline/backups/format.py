@@ -158,6 +158,8 @@ class Manifest:
     checkpoint: Checkpoint | None = None
     needs: tuple[str, ...] = ()
     """What a rebuilt Kubernetes control plane needs besides this backup, as texts for the operator."""
+    joined: tuple[str, ...] = ()
+    """The other histories whose last backup this one continues, as a postponed comparison has shown."""
 
     @property
     def is_encrypted(self) -> bool:

@@ -83,6 +83,8 @@ class Continuity:
     """The backups with writes that a recovery has lost, or that the operator has discarded."""
     history: str = ""
     """`Manifest.continues_since` for the next backup."""
+    joined: set[str] = field(default_factory=set)
+    """`Manifest.joined` for the next backup."""
 
     @property
     def uncompared(self) -> tuple[str, ...]:
@@ -141,6 +143,7 @@ def find_continuity(backups: Sequence[Backup], cluster: ServingCluster, unread: 
     judge = _Judge(backups, cluster)
     continuity = judge.judge()
     continuity.history = judge.find_history(unread)
+    continuity.joined = judge.find_joined(continuity.history, unread)
     return continuity
 
 
@@ -208,6 +211,20 @@ class _Judge:
         if comparison.result is Result.NOT_ASKED:
             self._continuity.unknown[last.name] = comparison
         return last.manifest.history if comparison.is_same_history else ""
+
+    def find_joined(self, history: str, unread: Collection[str]) -> set[str]:
+        """Return the other histories that the cluster continues, as postponed comparisons show now or have shown."""
+        own = [backup for backup in self._backups if backup.manifest.cluster_id == self._cluster.hex_id]
+        by_revision = sorted(own, key=lambda backup: (backup.manifest.revision, backup.name))
+        last_of_history = {backup.manifest.history: backup for backup in by_revision}
+        joined: set[str] = set()
+        for name, last in last_of_history.items():
+            if max(unread, default="") > last.name:
+                continue  # This history may have a later backup.
+            is_postponed = last.name in own[0].manifest.uncompared
+            if name == history or (is_postponed and self._compare(last.name).is_same_history):
+                joined.update((name, *last.manifest.joined))
+        return joined - {history}
 
     def _judge(self, backup: Backup) -> None:
         manifest = backup.manifest

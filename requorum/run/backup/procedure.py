@@ -133,6 +133,7 @@ def _with_continuity(
     return replace(
         manifest,
         continues_since=continuity.history,
+        joined=tuple(sorted(continuity.joined)),
         lacks=tuple(sorted(continuity.lacks)),
         uncompared=tuple(sorted(uncompared)),
         given_up=tuple(backup.name for backup in earlier if backup.name in given_up),

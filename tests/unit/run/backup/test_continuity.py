@@ -105,7 +105,7 @@ class Site:
         usual |= {"last_writes": etcd.last_writes, "continues_since": ""}
         return saved(self.folder, self.hours, **{**usual, **fields})
 
-    def back_up(self, etcd: Etcd, accepted: str = "", keep: int = 1) -> Outcome:
+    def back_up(self, etcd: Etcd, accepted: str = "", keep: int | Retention = 1) -> Outcome:
         """Run `backup --keep`."""
         self.hours -= 1
         taken_at = datetime.fromtimestamp(int(datetime.now().timestamp()) - 3600 * self.hours, timezone.utc)
@@ -129,7 +129,8 @@ class Site:
 
         self.monkeypatch.setattr(procedure, "read_landmarks", lambda _: etcd.landmarks)
         self.monkeypatch.setattr(procedure, "read_last_writes", lambda _: etcd.last_writes)
-        return take_backup(inventory(to=self.folder), self.folder, Retention(keep), (), Job, accepted)
+        rules = Retention(keep) if isinstance(keep, int) else keep
+        return take_backup(inventory(to=self.folder), self.folder, rules, (), Job, accepted)
 
     def check(self, etcd: Etcd) -> str:
         problems, unknown = check_continuity(inventory(to=self.folder), etcd.cluster)
@@ -258,6 +259,57 @@ def test_a_failed_comparison_does_not_keep_a_backup_for_ever(site: Site) -> None
     site.back_up(GOOD)
     site.back_up(replace(GOOD, error="timeout"))
     assert len(site.back_up(GOOD).pruned.removed) == 2
+
+
+def back_up_on(site: Site, day: str, etcd: Etcd) -> Outcome:
+    """Run `backup --keep-monthly 2` at about noon of a day in 2021."""
+    age = datetime.now(timezone.utc) - datetime.fromisoformat(f"2021-{day}T12:00+00:00")
+    site.hours = age // timedelta(hours=1)
+    return site.back_up(etcd, keep=Retention(monthly=2))
+
+
+def stored_days(site: Site) -> list[str]:
+    return [f"{backup.manifest.taken_at:%m-%d}" for backup in reversed(list_backups(site.folder, "prod"))]
+
+
+@pytest.mark.parametrize("failing_days", [[], ["01-31"], ["02-01"], ["02-01", "02-02"]], ids=str)
+def test_a_monthly_backup_is_removed_after_its_successors_and_a_compaction(site: Site, failing_days: list[str]) -> None:
+    running = NO_EVIDENCE.having(running_since=LONG_AGO)
+    for day in ("01-29", "01-30", "01-31", "02-01", "02-02", "02-03"):
+        back_up_on(site, day, replace(GOOD, error="timeout") if day in failing_days else GOOD)
+    back_up_on(site, "02-04", running)
+    assert stored_days(site) == ["01-31", "02-04"]
+    # Every member has been restarted, and nothing is left that could be compared with January's backup.
+    outcome = back_up_on(site, "03-01", NO_EVIDENCE)
+    assert (stored_days(site), outcome.warnings, outcome.losses) == (["02-04", "03-01"], [], [])
+
+
+@pytest.mark.parametrize("is_postponed", [False, True])
+def test_the_last_backup_of_a_history_stays_between_monthly_ones(site: Site, is_postponed: bool) -> None:
+    for day in ("01-31", "02-10", "02-11"):
+        back_up_on(site, day, GOOD)
+    if is_postponed:
+        back_up_on(site, "02-12", replace(WITHOUT_LAST_KEY, error="timeout"))
+    for day in ("02-13", "02-28", "03-31", "04-30"):
+        outcome = back_up_on(site, day, WITHOUT_LAST_KEY)
+    assert stored_days(site) == ["02-11", "03-31", "04-30"]
+    assert "it is unknown whether a later backup has its data" in outcome.warnings[0]
+
+
+def test_a_loss_is_reported_after_the_backup_that_found_it_is_removed(site: Site) -> None:
+    back_up_on(site, "01-31", GOOD)
+    good = back_up_on(site, "02-10", GOOD).backup
+    for day in ("02-11", "02-28", "03-31", "04-30"):
+        back_up_on(site, day, CAUGHT_UP)
+    assert stored_days(site) == ["01-31", "02-10", "03-31", "04-30"]
+    assert site.advises(CAUGHT_UP, good)
+
+
+def test_an_incomplete_backup_does_not_stand_for_its_month(site: Site) -> None:
+    back_up_on(site, "01-30", GOOD)
+    back_up_on(site, "01-31", GOOD).backup.snapshot.write_text("")
+    back_up_on(site, "02-01", GOOD)
+    assert stored_days(site) == ["01-30", "01-31", "02-01"]
 
 
 def test_an_accepted_loss_ends_the_alarm_and_keeps_the_backup(site: Site) -> None:
