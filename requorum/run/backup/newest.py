@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import errno
 import shlex
 import time
 from collections.abc import Sequence
@@ -90,6 +91,9 @@ def open_newest(inventory: Inventory, parent: Location) -> Backup:
         if (name := directory_name(backup.manifest.cluster, backup.manifest.taken_at)) != location.name:
             raise BackupError(f"Its manifest is that of {name}.")
     except BackupError as error:
+        cause = error.__cause__
+        if isinstance(cause, StoreError) and cause.errno != errno.ENOENT:  # That says nothing about the backup.
+            raise NoNewestError(Problem("snapshot-unreadable", "", str(error), cause.advice), str(location)) from None
         raise NoNewestError(describe_unusable(inventory, location, [str(error)]), str(location)) from None
     return backup
 

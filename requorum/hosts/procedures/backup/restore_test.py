@@ -26,6 +26,7 @@ from requorum.plugin.cluster import implementation_for
 from requorum.plugin.evidence import Evidence
 from requorum.remote import LocalDiskFullError
 from requorum.run.backup.newest import NoNewestError, describe_unusable, judge_backup, open_newest
+from requorum.run.roles import CONTROL_NODE
 
 _EXIT_CODES = {"restore-tested": 0, "failed": 1, "interrupted": 2, "incomplete": 5, "refused": 6}
 _ANSWERS = {
@@ -35,10 +36,12 @@ _ANSWERS = {
     "incomplete": "The files are intact, but no restore was tested: the sandbox needs an inventory of hosts.",
     "refused": "The files are intact, but the sandbox could not run. The cluster was not changed.",
 }
-_FIND = records.PlannedStep("find_backup", 1, "Find the newest backup", "", "Restore test", "")
-_JUDGE = records.PlannedStep("judge_backup", 2, "Check that it is recent and complete", "", "Restore test", "")
-_VERIFY = records.PlannedStep("verify_backup", 3, "Verify its files", "", "Restore test", "")
-_RESTORE = records.PlannedStep("restore_backup", 4, "Restore it in a sandbox", "", "Restore test", "")
+_FIND = records.PlannedStep("find_backup", 1, "Find the newest backup", CONTROL_NODE, "Restore test", "")
+_JUDGE = records.PlannedStep(
+    "judge_backup", 2, "Check that it is recent and complete", CONTROL_NODE, "Restore test", ""
+)
+_VERIFY = records.PlannedStep("verify_backup", 3, "Verify its files", CONTROL_NODE, "Restore test", "")
+_RESTORE = records.PlannedStep("restore_backup", 4, "Restore it in a sandbox", CONTROL_NODE, "Restore test", "")
 
 
 @dataclass(frozen=True)
@@ -130,7 +133,9 @@ class _RestoreTest:
         if not self._passes(_VERIFY, self._verify):
             return "failed"
         if self._inventory.kind != "hosts":
-            self._journal.add(records.StepEnded(_RESTORE.step, "", "skipped", "It needs an inventory of hosts."))
+            self._journal.add(
+                records.StepEnded(_RESTORE.step, CONTROL_NODE, "skipped", "It needs an inventory of hosts.")
+            )
             return "incomplete" if is_acceptable else "failed"
         if self._passes(_RESTORE, self._restore):
             return "restore-tested" if is_acceptable else "failed"
@@ -138,8 +143,8 @@ class _RestoreTest:
         return "refused" if is_acceptable and not is_rejected else "failed"
 
     def _passes(self, step: records.PlannedStep, check: Callable[[], list[Problem]]) -> bool:
-        self._journal.add(records.StepBegan(step.step, ""))
-        self._journal.add(records.PhaseBegan(step.step, "", "precondition", step.title))
+        self._journal.add(records.StepBegan(step.step, step.host))
+        self._journal.add(records.PhaseBegan(step.step, step.host, "precondition", step.title))
         problems = check()
         self.problems += problems
         outcome: records.StepOutcome = "failed" if problems else "passed"
@@ -147,9 +152,9 @@ class _RestoreTest:
         advice = "\n".join(dict.fromkeys(problem.remedy for problem in problems))
         codes = tuple(problem.code for problem in problems)
         self._journal.add(
-            records.PhaseEnded(step.step, "", "precondition", step.title, outcome, "", found, advice, codes)
+            records.PhaseEnded(step.step, step.host, "precondition", step.title, outcome, "", found, advice, codes)
         )
-        self._journal.add(records.StepEnded(step.step, "", outcome, found))
+        self._journal.add(records.StepEnded(step.step, step.host, outcome, found))
         return not problems
 
     def _find(self) -> list[Problem]:
