@@ -25,7 +25,8 @@ def test_could_be_changed(host: Host, cluster: Cluster) -> None:
     with precondition("the host can be changed safely"):
         problems = check_host(host.facts, cluster.backup.directory, fetches=bool(cluster.run.inventory.backup.fetch))
         problems += check_backup_not_shared(host.facts, cluster.reached, cluster.backup.directory)
-        upgrades = host.facts.advisor.image_problems(host.facts)  # An upgrade that is being prepared is no fault.
+        # These stop only a recovery that re-creates the container. The check of the preconditions assumes one.
+        upgrades = host.facts.advisor.image_problems(host.facts)
         require(problem for problem in problems if problem not in upgrades)
     with precondition("no script that starts etcd would delete its data"):
         require(check_launcher_scripts(cluster, host.facts))

@@ -11,6 +11,7 @@ from requorum.statefulset.internal import (
     command_for,
     compare_with_backups,
     inspect_newest_backup,
+    note,
     note_each,
     postcondition,
     require,
@@ -58,6 +59,7 @@ def test_recoverable(statefulset: StatefulSet) -> None:
     """Free space is not checked, because that needs a pod on each volume."""
     with postcondition("the permissions, the settings and the claims allow a rebuild"):
         require(statefulset.check_recoverable())
+    note(f"Not tested: whether a rebuild's pods can start. To test that, run `{command_for('preconditions')}`.")
     note_each(statefulset.advice())
 
 

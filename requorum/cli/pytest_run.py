@@ -22,7 +22,8 @@ _HELP = {
     "check": """\
 check health and recoverability; changes nothing
 
-Check that the cluster is healthy and could be recovered. Changes nothing.
+Check that the cluster is healthy and that a recovery could run, including the
+preconditions of the runbook and of the site's steps. Changes nothing.
 Exits with 0 if every check passed, and with 1 if one failed.
 Several clusters are checked at once, and summed up in one table.
 

@@ -142,6 +142,7 @@ _SUBJECTS = {
     "compare_with_snapshot": "requorum.hosts.procedures.restore.fixture",
     "distribute_snapshot": "requorum.hosts.procedures.restore.trial",
     "Undelete": "requorum.hosts.procedures.undelete.procedure",
+    "require_preconditions": "requorum.plugin.preconditions",
 }
 """The names that few runs need, with their modules. The runbook writes `internal.Masters`, so each is imported on use."""
 
@@ -156,6 +157,7 @@ if TYPE_CHECKING:
     from requorum.hosts.procedures.restore.trial import distribute_snapshot
     from requorum.hosts.procedures.undelete.procedure import Undelete
     from requorum.hosts.recovery.discarded.hosts import list_discarded_keys
+    from requorum.plugin.preconditions import require_preconditions
     from requorum.run.backup.newest import inspect_newest_backup
 else:
 

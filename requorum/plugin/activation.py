@@ -78,7 +78,7 @@ def start_worker(config: pytest.Config, workerinput: dict[str, Any]) -> None:
     if run.changes:
         share_lock(run)
         hooks_of(run).begin_worker()
-    _activate(config, StepRunner(config, run), _load_sites(config, run.mode, run.inventory))
+    start_steps(config, StepRunner(config, run))
 
 
 def start_simulation(config: pytest.Config) -> None:
@@ -87,7 +87,12 @@ def start_simulation(config: pytest.Config) -> None:
         run = plan_simulation.receive(config)
         implementation_for(run.inventory)
     invocation.remember(run.request)
-    _activate(config, StepRunner(config, run), _load_sites(config, run.mode, run.inventory))
+    start_steps(config, StepRunner(config, run))
+
+
+def start_steps(config: pytest.Config, steps: StepRunner) -> None:
+    """Make this session run steps on a survey that it has been given."""
+    _activate(config, steps, _load_sites(config, steps.mode, steps.run.inventory))
 
 
 def _load_sites(config: pytest.Config, mode: Mode, inventory: Inventory) -> SiteCollection | None:

@@ -184,6 +184,18 @@ class BaseRun(ABC):
             self._step.set("")
 
     @contextmanager
+    def as_preconditions(self, journal: Journal) -> Iterator[None]:
+        """Within the block, this is a run of `--preconditions` with another journal. No other step may be running."""
+        temporary = {"mode": "preconditions", "journal": journal, "pending_steps": (), "_running": {}}
+        temporary["_step"] = StepLocal("")
+        own = {name: vars(self)[name] for name in temporary}
+        vars(self).update(temporary)
+        try:
+            yield
+        finally:
+            vars(self).update(own)
+
+    @contextmanager
     def writing_test_key(self, host: str, key: str) -> Iterator[None]:
         """Journal that the block writes and deletes a test key. If the block raises, the result stays unknown."""
         step = self.step_on(host)

@@ -54,9 +54,10 @@ class SiteCollection:
         self.sites: list[Site] = []
         self.inspected: list[Site] = []
         """The same, and in a check also each runbook/, which is only imported."""
+        self.errors: dict[str, str] = {}
+        """The mistakes that the collection has shown, by the value of `--skip-step` that avoids them."""
         self._config = config
         self._roles = roles
-        self._errors: dict[str, str] = {}
         self._order = itertools.count(1)
         roots = inventory.steps
         if any(root.resolve() == directory.parent for root in roots):
@@ -130,7 +131,7 @@ class SiteCollection:
         elif site and not report.passed:
             error = report.call.excinfo.value
             where = locate_error(error, [site.root]) or f"At {collector.path}"
-            self._errors[site.name_of(collector.path)] = f"{where}\n{describe_error(error)}"
+            self.errors[site.name_of(collector.path)] = f"{where}\n{describe_error(error)}"
             return pytest.CollectReport(report.nodeid, "passed", None, [])
         return report
 
@@ -171,7 +172,7 @@ class SiteCollection:
         run = current_run(self._config)
         items = [item for item in collected if site_of(item)]
         ids = Counter(item.nodeid for item in items)
-        errors = dict(self._errors)  # by the value of `--skip-step` that avoids them
+        errors = self.errors
         for item in items:
             name = StepName.parse(item.nodeid)
             if not isinstance(item, pytest.Function) or ORDER not in item.stash:

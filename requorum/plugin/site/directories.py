@@ -66,7 +66,11 @@ class Importer:
             if spec is None or spec.loader is None:
                 raise ImportError(f"{path} is not a Python module")
             sys.modules[name] = importlib.util.module_from_spec(spec)
-            spec.loader.exec_module(sys.modules[name])
+            try:
+                spec.loader.exec_module(sys.modules[name])
+            except BaseException:
+                del sys.modules[name]  # A check loads the site twice, and must not find half a module.
+                raise
         return sys.modules[name]
 
     def _package_of(self, directory: Path) -> str:

@@ -52,7 +52,7 @@ def check_skipped(skipped: Collection[str], sites: SiteCollection | None) -> Non
 def find_problems(sites: SiteCollection) -> SiteProblems:
     """Return the site code that cannot be used, and the tests in runbook/ that have no position."""
     problems = SiteProblems()
-    for fault in _find_faults(sites, ()).values():
+    for fault in (_find_faults(sites, ()) | sites.errors).values():
         summary = lines("The site's code cannot be used.", fault)
         problems.append(Problem("site-code-unusable", "", summary, "Correct the site's code."))
     if unplaced := _describe_unplaced(sites):

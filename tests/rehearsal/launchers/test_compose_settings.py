@@ -127,7 +127,7 @@ systemctl daemon-reload; systemctl start docker
     )
     lab.wait_healthy()
     writes = written(lab, 20)
-    assert_outcome(run(lab, "checks/"), exit=0, outcome="checks", verdict="healthy", says=["docker tag "])
+    assert_outcome(run(lab, "checks/"), exit=1, outcome="failed", verdict="healthy", says=["docker tag "])
     back_up(lab, tmp_path / "backups")
 
     lab.run(

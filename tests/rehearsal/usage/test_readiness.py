@@ -51,6 +51,11 @@ def test_a_healthy_cluster_is_ready_until_it_has_obstacles(lab3: Lab) -> None:
     ]
     assert_outcome(evaluated(lab3), exit=0, outcome="preconditions", verdict="healthy", says=says)
 
+    database = f"{lab3.record.spec.data_dir}/member/snap/db"
+    lab3.run("etcd-2", f"chown root: {database}")  # etcd has it open, and would not start again
+    assert_outcome(run(lab3, "checks/"), exit=1, outcome="failed", verdict="healthy", says=["[data-permissions]"])
+    lab3.run("etcd-2", f"chown etcd: {database}")
+
     lab3.run("etcd-0", "mkdir -p /backup && mount -t tmpfs -o size=1m tmpfs /backup")
     lab3.run("etcd-1", 'mv "$(command -v unshare)" /root/')
     lab3.run("etcd-2", "chmod 0 /etc/etcd/ca.crt")  # etcd reads it only when it starts

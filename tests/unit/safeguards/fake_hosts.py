@@ -248,6 +248,10 @@ class FakeRemote:
             return ""  # The log says nothing else.
         if heading == "#: list the running etcd processes":
             return _join([*self._read_process(), "--- and ---", "094B 094C" if self._member.is_running else ""])
+        if heading == "#: detect what runs etcd and how it is started" and "#: list the running etcd" in script:
+            return _join([*self._read_unit(), "--- and ---"]) + self._answer("#: list the running etcd processes")
+        if script == "date +%s.%N":
+            return f"{time.time()}\n"
         if heading == "#: look for Patroni's data":
             return "no\n"
         if heading == "#: look for v2 data":

@@ -1,0 +1,22 @@
+"""Could a recovery run? This check evaluates what `--preconditions` does, and changes nothing."""
+
+from __future__ import annotations
+
+import pytest
+
+from requorum import internal
+from requorum.api import ALWAYS, Verdict, precondition, step
+from requorum.internal import CONTROL_NODE, Roles, role
+
+
+@role
+def control_node_if_healthy(roles: Roles) -> set[str]:
+    """Select the control node, if the verdict is healthy."""
+    return {CONTROL_NODE} if roles.diagnosis.verdict is Verdict.HEALTHY else set()
+
+
+@step(90, "A recovery could run", on=control_node_if_healthy, when=ALWAYS)
+def test_preconditions(pytestconfig: pytest.Config) -> None:
+    """Each member is tried as the survivor and as a joiner. A precondition that needs a real outage is deferred."""
+    with precondition("no precondition of the runbook or of the site's steps fails"):
+        internal.require_preconditions(pytestconfig)
