@@ -17,6 +17,7 @@ import pytest
 from requorum.audit.journal.file import Journal
 from requorum.audit.journal.records import CommandRan, PhaseEnded
 from requorum.common import invocation
+from requorum.common.options import OPTIONS
 from requorum.common.problems import Problem
 from requorum.common.wording import command, lines
 from requorum.plugin import activation, fixtures, options
@@ -36,15 +37,20 @@ class _BorrowingRunner(StepRunner):
 class _Evaluation:
     """The plugin of the inner session. It gathers what the steps find."""
 
-    def __init__(self, run: BaseRun) -> None:
-        self._run = run
+    def __init__(self, check: pytest.Config) -> None:
+        self._check = check
         self._titles: dict[str, str] = {}
         self.problems: list[Problem] = []
 
+    def pytest_addoption(self, parser: pytest.Parser) -> None:
+        options.add_options(parser)
+
     @pytest.hookimpl(tryfirst=True)
     def pytest_configure(self, config: pytest.Config) -> None:
+        for option in OPTIONS.values():  # A site's fixture may read them.
+            setattr(config.option, option.attribute, self._check.getoption(option.attribute))
         config.pluginmanager.register(fixtures)
-        self._steps = _BorrowingRunner(config, self._run)
+        self._steps = _BorrowingRunner(config, current_run(self._check))
         activation.start_steps(config, self._steps)
 
     def pytest_runtestloop(self, session: pytest.Session) -> None:
@@ -75,7 +81,7 @@ def require_preconditions(config: pytest.Config) -> None:
 def _evaluate(config: pytest.Config, run: BaseRun) -> list[Problem]:
     """Run the inner session, and return its problems. Raises KeyboardInterrupt if it is interrupted."""
     check = current_step()
-    evaluation = _Evaluation(run)
+    evaluation = _Evaluation(config)
     with tempfile.TemporaryDirectory(prefix="requorum-") as directory:
         journal = Journal(Path(directory) / "journal.jsonl")
         journal.path.touch()

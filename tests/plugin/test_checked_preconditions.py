@@ -26,8 +26,9 @@ inspection.take_hosts_checkpoint = lambda *_: None
 """
 PAGER = """
 @pytest.fixture
-def webhook():
+def webhook(pytestconfig):
     import os
+    assert pytestconfig.getoption("--inventory") == ["inventory.yaml"]
     return os.environ["PAGER_WEBHOOK"]
 
 @step("Page the team", before="survivor", on="bastion")
