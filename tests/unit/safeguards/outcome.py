@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import importlib.util
+import inspect
 import tempfile
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterable, Iterator
@@ -276,6 +277,8 @@ def _import_steps(folder: Path) -> list[Callable]:
 
 def _list_steps(cluster: ManagedCluster, folder: str) -> Iterator[tuple[Callable, str]]:
     for function in _import_steps(PROJECT / folder / cluster.steps_folder):
+        if "pytestconfig" in inspect.signature(function).parameters:
+            continue  # It needs a session of pytest, which the plugin tests have.
         for target in cluster.targets(_step_of(function)):
             if isinstance(target, str):  # Any other is marked as skipped.
                 yield function, target
