@@ -8,7 +8,7 @@ from requorum.internal import CONTROL_NODE, Roles, SiteProblems, role
 
 @role
 def control_node_with_site_steps(roles: Roles) -> set[str]:
-    """Select the control node, if the inventory has `steps`."""
+    """Select the control node, if the inventory has site steps."""
     return {CONTROL_NODE} if roles.inventory.steps else set()
 
 

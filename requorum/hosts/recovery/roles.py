@@ -60,7 +60,7 @@ class Role(str, Enum):
     CLIENT_HOSTS = "client hosts"
     """The reachable hosts that use etcd but do not run it."""
     GROUP_HOSTS = "group hosts"
-    """The hosts that are listed only under `groups:`, reachable or not."""
+    """The hosts that are listed only in the groups of the inventory, reachable or not."""
     MEMBERS = "members"
     """The hosts that the diagnosis counts as current members."""
     STALE_MEMBERS = "stale members"
