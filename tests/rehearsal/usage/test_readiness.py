@@ -47,7 +47,7 @@ def test_a_healthy_cluster_is_ready_until_it_has_obstacles(lab3: Lab) -> None:
         "deferred 41 etcd is stopped on the survivor (step 40 establishes it)",
         "deferred 42 no fenced host has regained its data (needs lost quorum)",
         "passed 58.5 every other member is healthy, so this one can restart (3 hosts)",
-        "preconditions: 11 passed, 0 failed, 17 deferred",
+        "preconditions: 12 passed, 0 failed, 17 deferred",
     ]
     assert_outcome(evaluated(lab3), exit=0, outcome="preconditions", verdict="healthy", says=says)
 
