@@ -57,6 +57,19 @@ def test_a_crash_does_not_stop_the_next_cluster(tmp_path: Path, crash: str, code
     assert (metrics['backup_success{cluster="a"}'], metrics['backup_success{cluster="b"}']) == (0, 1)
 
 
+def test_a_saved_backup_says_what_it_needs(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    inventory(tmp_path, "kubeadm")
+    inventory(tmp_path, "plain")
+    body = (
+        "needs = ['enc.yaml'] if inventory.cluster == 'kubeadm' else []\n"
+        "document.update(manifest={'keys': 1, 'files': {}, 'needs': needs}, removed=[])\n"
+        "print('SAVED', *needs)\n"
+        "return 0"
+    )
+    document_of(tmp_path, "backup -i .", 0, **with_backup(tmp_path, body))
+    assert re.findall(r"^SAVED.*", capsys.readouterr().out, re.M) == ["SAVED enc.yaml"]
+
+
 def test_k3s_fails_no_fleet_but_is_no_success_alone(tmp_path: Path) -> None:
     (tmp_path / "edge.yaml").write_text(K3S)
     assert document_of(tmp_path, "backup -i .", 5)["class"] == "skipped"

@@ -57,10 +57,12 @@ class Leader:
         return job(entry, folder)
 
     def show_outputs(self, *, everything: bool = False) -> None:
-        """Print the output of each cluster that has failed or warned."""
+        """Print the output of each cluster that has failed or warned, or whose backup needs other files."""
         for entry in self._entries:
-            has_warned = WARNING_LABEL in entry.output or entry.findings.document.get("warnings")
-            if entry.output.strip() and (entry.exit != DONE or has_warned or everything):
+            document = entry.findings.document
+            has_warned = WARNING_LABEL in entry.output or document.get("warnings")
+            needs = document.get("manifest", {}).get("needs")
+            if entry.output.strip() and (entry.exit != DONE or has_warned or needs or everything):
                 self.write("\n" + visible(f" {entry.name} ".center(WIDTH, "#")), bold=True)
                 self.write(entry.output.strip("\n"))
 
