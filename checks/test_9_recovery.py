@@ -11,7 +11,9 @@ from requorum.internal import CONTROL_NODE, Roles, role
 
 @role
 def control_node_if_healthy(roles: Roles) -> set[str]:
-    """Select the control node, if the verdict is healthy."""
+    """Select the control node, if the verdict is healthy and every host is reachable."""
+    if any(name not in roles.all_reached for name in roles.inventory.all_names):
+        return set()  # The first check fails for that host.
     return {CONTROL_NODE} if roles.diagnosis.verdict is Verdict.HEALTHY else set()
 
 
