@@ -2,11 +2,8 @@
 
 from __future__ import annotations
 
-import pytest
-
-from requorum import internal
 from requorum.api import ALWAYS, Verdict, precondition, step
-from requorum.internal import CONTROL_NODE, Roles, role
+from requorum.internal import CONTROL_NODE, Config, Roles, require_preconditions, role
 
 
 @role
@@ -18,7 +15,7 @@ def control_node_if_healthy(roles: Roles) -> set[str]:
 
 
 @step(90, "A recovery could run", on=control_node_if_healthy, when=ALWAYS)
-def test_preconditions(pytestconfig: pytest.Config) -> None:
+def test_preconditions(pytestconfig: Config) -> None:
     """Each member is tried as the survivor and as a joiner. A precondition that needs a real outage is deferred."""
     with precondition("no precondition of the runbook or of the site's steps fails"):
-        internal.require_preconditions(pytestconfig)
+        require_preconditions(pytestconfig)

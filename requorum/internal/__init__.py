@@ -142,11 +142,14 @@ _SUBJECTS = {
     "compare_with_snapshot": "requorum.hosts.procedures.restore.fixture",
     "distribute_snapshot": "requorum.hosts.procedures.restore.trial",
     "Undelete": "requorum.hosts.procedures.undelete.procedure",
+    "Config": "pytest",
     "require_preconditions": "requorum.plugin.preconditions",
 }
 """The names that few runs need, with their modules. The runbook writes `internal.Masters`, so each is imported on use."""
 
 if TYPE_CHECKING:
+    from pytest import Config  # noqa: PT013
+
     from requorum.hosts.clients.ansible.fixture import AnsibleGroup
     from requorum.hosts.clients.flannel.fixture import FlannelHosts
     from requorum.hosts.clients.kubernetes.fixture import ControlPlane

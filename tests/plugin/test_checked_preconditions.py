@@ -9,9 +9,9 @@ import pytest
 
 from requorum.audit.journal.records import CommandRan, Ended, StepEnded
 from tests.plugin import command_line
+from tests.plugin.healthy_project import STEPS, SURVEY
 from tests.plugin.sites import Sites
 from tests.plugin.small_project import Project
-from tests.plugin.test_readiness import STEPS, SURVEY
 
 CHECK = "test_preconditions[bastion]"
 COUNTED = """
@@ -21,6 +21,7 @@ def counted_survey(run, **_):
     healthy_survey(run)
 
 
+Run.all_hosts = property(lambda run: run.survey)
 inspection.examine = counted_survey
 inspection.take_hosts_checkpoint = lambda *_: None
 """
