@@ -192,7 +192,7 @@ def test_look(own):
     assert own == NAME == helpers.NAME == {name!r}
     helpers.compare({2 if name == "one" else 6})
 """)  # fmt: skip
-    sites.project.run(*args).assert_output(6, "found: 7; expected 3", "two/site/helpers.py:5", "Nothing was changed")
+    sites.project.run(*args).assert_output(6, "is false: 7; expected 3", "two/site/helpers.py:5", "Nothing was changed")
     assert [(end.step, end.outcome) for end in sites.project.records(StepEnded)][:3] == [
         ("test_look[bastion]", "passed"),
         ("site:site/runbook/test_1_all.py::test_look[bastion]", "passed"),
@@ -326,7 +326,7 @@ def test_an_action_without_commands_counts_as_a_change(sites: Sites) -> None:
     sites.write(
         "site/runbook/test_a.py", "@step(after='look')\ndef test_x():\n    with action('x'):\n        pass\n    1 / 0"
     )
-    result = sites.project.run()
+    result = sites.project.run("-v")
     result.assert_output(1, "ZeroDivisionError was raised", "test_a.py:7", "This run has applied 1 change")
     assert "nothing was changed" not in result.output.lower()
     assert json.loads((sites.run_directory / "summary.json").read_text())["changes_made"] == 1
@@ -377,7 +377,7 @@ def test_fail(): pytest.fail("not good")
 @step(23, blocks=False)
 def test_exit(): raise SystemExit(3)
 """)  # fmt: skip
-    sites.project.run().assert_output(1, "no such volume", "test_a.py:5", "found: not good", "SystemExit was raised: 3")
+    sites.project.run().assert_output(1, "no such volume", "test_a.py:5", "Found: not good", "SystemExit was raised: 3")
     assert list(sites.outcomes.values()) == ["failed"] * 3
     assert sites.project.applied == ORDER
 
@@ -401,7 +401,7 @@ def test_x(host):
         host.run("true")
         inner(host.name, "hunter" + "2")
 """)  # fmt: skip
-    sites.project.run(*args).assert_output(1, "failed on c")
+    sites.project.run(*args).assert_output(1, "failed Step 21: X, on c")
     for host, status in (("b", "passed"), ("c", "failed")):
         result = sites.allure(f"test_x[{host}]")
         assert sites.attachments(result) == {"graph.png": ("image/png", b"\x89PNG\xff")}

@@ -58,9 +58,9 @@ class Trial(Description[BaseRun]):
         """Raise NotConfirmedError unless the surveyed cluster is healthy, and each step has a host."""
         if not self.run.acts:
             verdict = self.run.current_diagnosis.reported_verdict
-            found = "the survey has found a fault" if verdict is Verdict.HEALTHY else f"the verdict is {verdict.value}"
+            reason = "the survey has found a fault" if verdict is Verdict.HEALTHY else f"the verdict is {verdict.value}"
             advice = lines("To see the state of the cluster, run:", command(invocation.plain("plan")))
-            raise NotConfirmedError(f"--run-step needs a healthy cluster, but {found}.", advice)
+            raise NotConfirmedError(f"--run-step needs a healthy cluster, but {reason}.", advice)
         for name, step in self._steps.items():
             if step.on and not self.run.hosts(step.on):
                 raise NotConfirmedError(

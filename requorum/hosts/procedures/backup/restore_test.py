@@ -148,13 +148,13 @@ class _RestoreTest:
         problems = check()
         self.problems += problems
         outcome: records.StepOutcome = "failed" if problems else "passed"
-        found = "\n".join(problem.headline for problem in problems)
+        observed = "\n".join(problem.headline for problem in problems)
         advice = "\n".join(dict.fromkeys(problem.remedy for problem in problems))
         codes = tuple(problem.code for problem in problems)
         self._journal.add(
-            records.PhaseEnded(step.step, step.host, "precondition", step.title, outcome, "", found, advice, codes)
+            records.PhaseEnded(step.step, step.host, "precondition", step.title, outcome, "", observed, advice, codes)
         )
-        self._journal.add(records.StepEnded(step.step, step.host, outcome, found))
+        self._journal.add(records.StepEnded(step.step, step.host, outcome, observed))
         return not problems
 
     def _find(self) -> list[Problem]:
