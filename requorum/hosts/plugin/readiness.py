@@ -1,7 +1,7 @@
 """`--preconditions` on a healthy cluster: run each step once for every assumed outage in which its host takes part.
 
 Any member may be the survivor or a joiner one day, so there is one assumed outage per member. Only the diagnosis is
-assumed: the steps still read the real hosts.
+assumed: the facts are those of the real hosts.
 """
 
 from __future__ import annotations

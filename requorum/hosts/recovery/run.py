@@ -85,7 +85,8 @@ class Run(BaseRun):
     def _open(self, unreached: Mapping[str, Silence | None]) -> None:
         """Create what each process has for itself. `unreached` are the hosts that have not responded yet."""
         super().__post_init__()
-        self._roles: Roles | None = None
+        self._roles: dict[tuple[Verdict, str], Roles] = {}
+        self._findings: dict[tuple[str, ...], list[str]] = {}
         hosts = (*self.inventory.etcd.hosts, *self.inventory.client_hosts)
         self.diallers = {h.name: Dialler(h, unreached[h.name]) for h in hosts if h.name in unreached}
         self._awaited: dict[str, PendingRead] = {}
@@ -236,6 +237,12 @@ class Run(BaseRun):
         finally:
             self.assumed = None
 
+    def find_once(self, subject: tuple[str, ...], find: Callable[[], list[str]]) -> list[str]:
+        """Return the result of a test. If `checks_readiness`, that of an earlier check or assumed outage still counts."""
+        if not (self.checks_readiness and subject in self._findings):
+            self._findings[subject] = find()
+        return list(self._findings[subject])
+
     @property
     def is_restoring(self) -> bool:
         """This run is to begin or continue a restore of any kind, even if it is refused."""
@@ -370,13 +377,16 @@ class Run(BaseRun):
 
     def hosts(self, role: str) -> tuple[str, ...]:
         """Return the hosts that have a role, in inventory order. Raises ValueError for an unknown role."""
-        roles = self._roles  # Every step asks, so they are kept for as long as what they follow from is the same.
+        # Every step asks, for each assumed outage in turn. So they are kept for as long as their basis is the same.
+        outage = (self.current_diagnosis.verdict, self.current_diagnosis.survivor)
+        roles = self._roles.get(outage)
         basis = (self.inventory, self.current_diagnosis, self.reached, self.all_reached)
         without_member = hosts_without_member(self.survey)
         is_current = roles is not None and roles.without_member == without_member
         if not (roles and is_current) or basis != (roles.inventory, roles.diagnosis, roles.reached, roles.all_reached):
             emptied = find_emptied_joiners(self.inventory, self.survey)
-            roles = self._roles = Roles(*basis, self.orders(), self.approved_steps, without_member, emptied)
+            roles = Roles(*basis, self.orders(), self.approved_steps, without_member, emptied)
+            self._roles[outage] = roles
         return roles.hosts(role)
 
     def orders(self) -> list[CertificateOrder]:
