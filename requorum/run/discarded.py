@@ -70,7 +70,7 @@ def list_discarded(run: BaseRun, members: Sequence[str], data: DiscardedData, al
         for member in members:
             try:
                 for copy in data.copies(member):
-                    record = _write_list(run, member, copy, partial(compare, open_kept()))
+                    record = _write_list(run, member, copy, open_kept, compare)
                     # A key that the majority lacks may be a write all the same.
                     is_altered = member in altered and bool(record.lost_keys) and not record.only_count
                     records.append(replace(record, is_altered=is_altered))
@@ -122,7 +122,9 @@ def _get_command(run: BaseRun, copy: Path, options: Sequence[str]) -> str:
     return invocation.subcommand(invocation.join(["get", str(copy), "", "--prefix", *options]))
 
 
-def _write_list(run: BaseRun, member: str, copy: Path, compare: Callable[[Source], Sides]) -> KeysDiscarded:
+def _write_list(
+    run: BaseRun, member: str, copy: Path, open_kept: Callable[[], Source], compare: Callable[[Source, Source], Sides]
+) -> KeysDiscarded:
     name = f"{DISCARDED}/{copy.name.removesuffix('.tar.gz')}.txt"
     (run.folder / DISCARDED).mkdir(mode=0o700, exist_ok=True)
     names = hashlib.sha256()
@@ -130,7 +132,9 @@ def _write_list(run: BaseRun, member: str, copy: Path, compare: Callable[[Source
     first: dict[str, list[str]] = {ONLY_DISCARDED: [], CHANGED: [], DELETED: []}
     with atomic_file(run.folder / name) as file:
         with open_remains(copy) as discarded:
-            sides = compare(discarded)
+            # Data without a write has lost nothing, whatever is kept. So the kept data, which may be large, is not read.
+            is_unwritten = _is_unwritten(discarded)
+            sides = compare(discarded if is_unwritten else open_kept(), discarded)
             for sign, key in sides.differences():
                 if sign not in first:
                     continue
@@ -170,7 +174,7 @@ def _write_list(run: BaseRun, member: str, copy: Path, compare: Callable[[Source
         key_count=sides.discarded.key_count,
         revision=sides.discarded.wal.last_revision,
         kept_key_count=sides.kept.key_count,
-        kept_revision=sides.kept.wal.last_revision,
+        kept_revision=0 if is_unwritten else sides.kept.wal.last_revision,
         only_count=counts[ONLY_DISCARDED],
         only=tuple(first[ONLY_DISCARDED]),
         changed_count=counts[CHANGED],
@@ -183,6 +187,16 @@ def _write_list(run: BaseRun, member: str, copy: Path, compare: Callable[[Source
         voters=voters,
         has_later_revisions=has_later_revisions,
     )
+
+
+def _is_unwritten(source: Source) -> bool:
+    """Return whether intact data has never had a key, and has no user, role or lease."""
+    member = source.member
+    if member is None or source.damage:
+        return False
+    if member.revision != 1 or member.unapplied_writes != 0:
+        return False
+    return member.last_keyless is not None and member.last_keyless.is_empty
 
 
 def _escape_names(names: Sequence[str]) -> tuple[str, ...]:

@@ -137,6 +137,19 @@ def test_the_command_works_before_the_encryption_after_its_failure_and_after_it(
     assert b"/changed\nhunter2\n" in paste(command)
 
 
+@pytest.mark.parametrize("moment", ["unwritten", "current"])
+def test_the_kept_data_is_read_only_if_the_old_data_has_writes(run: Run, tmp_path: Path, moment: str) -> None:
+    for name, content in Data(moment).files("etcd-0").items():
+        file = tmp_path / "old/member" / name
+        file.parent.mkdir(parents=True, exist_ok=True)
+        file.write_bytes(content)
+    record = compare_files(run, tmp_path / "missing", tmp_path / "old")
+    assert not record.has_loss
+    assert ("missing does not exist" in record.doubt) == (moment == "current")
+    assert bool(record.file) == (moment == "unwritten")
+    assert "Keys in the kept data" not in write_all(run.folder).read_text()
+
+
 def test_only_the_file_has_all_of_a_long_list(run: Run) -> None:
     [record] = discard(run, a={b"/k%d" % n: b"" for n in range(1000)})
     assert (record.only_count, len(record.only)) == (1000, KEYS_IN_REPORT)
