@@ -21,7 +21,7 @@ from pathlib import Path
 from typing import BinaryIO
 
 from requorum.remote import certificate
-from requorum.remote.channel import SessionLostError, Sink, read_blocks
+from requorum.remote.channel import SessionLostError, Sink
 from requorum.remote.connection import SshConnection
 from requorum.remote.endpoint import Endpoint
 
@@ -87,10 +87,11 @@ def _configure(directory: Path, endpoint: Endpoint, connection: SshConnection, s
 
 def _send(to: socket.socket, data: bytes, file: BinaryIO | None) -> None:
     """Send the input. An error ends it early: the receiver verifies it."""
-    with to, suppress(OSError):
+    with to, suppress(OSError, ValueError):  # ValueError: the command has ended, and the file was closed
         to.sendall(data)
-        for block in read_blocks(file, BLOCK) if file else ():
-            to.sendall(block)
+        if file:
+            file.seek(0)
+            to.sendfile(file)
 
 
 def _end(process: subprocess.Popen[bytes]) -> None:

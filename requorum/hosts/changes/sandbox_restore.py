@@ -67,7 +67,7 @@ def answer(query: str, *, auth_enabled: bool) -> str:
     return f"""ask() {{{_CTL}
 {query}
 }}
-{sandbox.answer(tls_if="type -P openssl > /dev/null" if auth_enabled else "false")}
+{sandbox.answer(tls_if="type -P openssl > /dev/null" if auth_enabled else "false", syncs=False)}
 cat "$scratch/answer\""""
 
 

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import json
 import re
+import threading
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, suppress
@@ -130,7 +131,7 @@ inspect_upload_destination"""
 
 
 def distribute_snapshot(run: Run) -> tuple[list[Problem], list[str]]:
-    """Copy the snapshot to every host that still needs it, all at once, and start it in a sandbox.
+    """Copy the snapshot to every host that still needs it, and start it in a sandbox.
 
     One host of each combination of etcd and restore tool runs a sandbox. Unless the run is a recovery, only the free
     space is checked.
@@ -161,6 +162,7 @@ class _Distribution:
         self.tried = _trial_hosts(hosts, snapshot.origin_host)
         self.notes: list[str] = []
         self.before: dict[str, Destination] = {}
+        self.has_sent = {name: threading.Event() for name in self.tried}
 
     def carry_out(self) -> tuple[list[Problem], list[str]]:
         tried = (facts for facts in self.hosts if facts.name in self.tried)
@@ -198,12 +200,22 @@ class _Distribution:
             "snapshot-no-space", Place(facts.name, str(self.directory), destination.room), needed, purpose
         )
 
+    def _put(self, upload: Upload) -> None:
+        if not self.before[upload.remote.name].has_file:
+            upload.send()
+
     def _put_and_try(self, facts: HostFacts) -> list[Problem]:
         snapshot, upload = self.snapshot, self.uploads[facts.name]
-        if not self.before[facts.name].has_file:
-            upload.send()
         if facts.name not in self.tried:
+            # The uploads share the control node's link. So the sandboxes get the file first, and run during the others.
+            for has_sent in self.has_sent.values():
+                has_sent.wait()
+            self._put(upload)
             return []
+        try:
+            self._put(upload)
+        finally:
+            self.has_sent[facts.name].set()
         with sandbox_programs(upload.remote, facts) as (current, adapt):
             restore = self.run.current_diagnosis.restore
             needs_flags = bool(restore and restore.bump and not restore.edits_database)
@@ -240,7 +252,9 @@ def start_in_sandbox(
     snapshot, version = upload.snapshot, facts.machine.etcd_version
     loading = snapshot.size // LOAD_BYTES_PER_SECOND
     scratch = str(upload.directory / "etcd-scratch-restore")  # one name, so that a later run removes a killed run's
-    script = trial_script(snapshot, str(upload.path), scratch, facts.conf.data_dir, version, loading)
+    # The upload has verified the file. Only a measurement needs the restore tool to hash it again, as a restore does.
+    tried = replace(snapshot, has_checksum=False) if seconds is None else snapshot
+    script = trial_script(tried, str(upload.path), scratch, facts.conf.data_dir, version, loading)
     if not is_locked:  # The member is serving, so the kernel must kill the sandbox first.
         script = script.replace("\n", "\necho 1000 > /proc/self/oom_score_adj\n", 1)
     result = upload.remote.run(adapt(script), seconds=2 * (sandbox.SECONDS + loading) + 60, change=is_locked)

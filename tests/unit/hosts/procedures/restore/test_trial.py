@@ -84,6 +84,19 @@ def test_every_host_gets_the_file_once_and_every_version_a_sandbox(hosts: list[F
     assert [host.uploads for host in hosts] == [1, 1, 1]
 
 
+def test_a_host_without_a_sandbox_gets_the_file_last(hosts: list[FakeHost], monkeypatch: pytest.MonkeyPatch) -> None:
+    send = snapshot_trial.Upload.send
+    complete_before = {}
+
+    def record_and_send(upload: snapshot_trial.Upload) -> None:
+        complete_before[upload.remote.name] = [host.name for host in hosts if any(host.directory.glob("*.db"))]
+        send(upload)
+
+    monkeypatch.setattr(snapshot_trial.Upload, "send", record_and_send)
+    assert distribute(hosts)[0] == []
+    assert complete_before[name(1)] == [name(0), name(2)]
+
+
 @pytest.mark.parametrize("sandbox", [Said(1, "", "panic: bad page"), Said(137, "", ""), Said(0, '{"count":4}', "")])
 def test_a_rejected_snapshot_leaves_nothing(hosts: list[FakeHost], sandbox: Said) -> None:
     hosts[2].sandbox = sandbox
@@ -91,9 +104,10 @@ def test_a_rejected_snapshot_leaves_nothing(hosts: list[FakeHost], sandbox: Said
     assert not any(host.directory.exists() for host in hosts)
 
 
-def test_a_failed_upload_leaves_nothing(hosts: list[FakeHost]) -> None:
-    hosts[1].drops_uploads = True
-    assert distribute(hosts)[0] == [("snapshot-upload-failed", name(1))]
+@pytest.mark.parametrize("failing", [0, 1])
+def test_a_failed_upload_leaves_nothing(hosts: list[FakeHost], failing: int) -> None:
+    hosts[failing].drops_uploads = True
+    assert distribute(hosts)[0] == [("snapshot-upload-failed", name(failing))]
     assert not any(host.directory.exists() for host in hosts)
 
 
