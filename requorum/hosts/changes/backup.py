@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import threading
 from dataclasses import dataclass, field, replace
 from typing import Protocol, runtime_checkable
 
@@ -181,8 +182,12 @@ class SaveSnapshot(ScriptChange):
 class SaveSnapshotAlongside(SaveSnapshot):
     """Like SaveSnapshot, but other changes on the host do not wait for it. It writes only to its own directory."""
 
+    has_begun: threading.Event = field(default_factory=threading.Event, kw_only=True, compare=False, repr=False)
+    """Set once it no longer has to wait for other changes."""
+
     def do(self, shell: Shell) -> bool:
         shell.run(harmless("#: check that this run has the host's lock\ntrue"), seconds=30, change=True)
+        self.has_begun.set()
         return self._run_script(shell, is_exclusive=False)
 
 

@@ -70,6 +70,9 @@ class EarlySnapshot:
             change = SaveSnapshotAlongside(save.host, save.to, size=save.size, saves_status=save.saves_status)
             self._thread = threading.Thread(target=copy_context().run, args=(self._save, change), daemon=True)
             self._thread.start()
+            # Otherwise it would queue behind `member add`, and miss the seconds for which etcd refuses that.
+            while self._thread.is_alive() and not change.has_begun.wait(0.05):
+                continue
 
     def _save(self, change: SaveSnapshot) -> None:
         cluster, run = self._cluster, self._cluster.run

@@ -53,6 +53,19 @@ def test_two_attempts_at_once_save_one_snapshot(tmp_path: Path) -> None:
     assert (to / SUMS).is_file()
 
 
+def test_it_has_begun_once_it_no_longer_needs_the_hosts_lock(tmp_path: Path) -> None:
+    change = SaveSnapshotAlongside("a", str(tmp_path / "snapshot"))
+    commands = []
+
+    class Watching(LocalShell):
+        def run(self, script: str, *, seconds: float, **options: bool) -> Said:
+            commands.append((options["change"], change.has_begun.is_set()))
+            return Said(0, "requorum: done", "")
+
+    change.do(Watching())
+    assert commands == [(True, False), (False, True)]
+
+
 def test_a_run_that_has_lost_its_lock_saves_nothing(tmp_path: Path) -> None:
     class Unowned(LocalShell):
         def run(self, script: str, *, seconds: float, change: bool = False, clients_data: bool = False) -> Said:
