@@ -53,13 +53,13 @@ def test_list_all_members(host: Host, cluster: Cluster) -> None:
 def test_verify_member(host: Host, cluster: Cluster) -> None:
     """The member must accept writes, start at boot, and have neither a fence nor --force-new-cluster."""
     with action("remove any leftover fence or --force-new-cluster, and enable etcd at boot") as executor:
-        facts = host.etcd.read_facts("unit")
+        facts = host.etcd.read_facts("unit", "process")
         executor.apply(operations.etcd.clear_force_and_fence(facts))
         executor.apply(operations.etcd.enable_at_boot(facts))
     with postcondition("etcd starts at boot, without a fence and without --force-new-cluster"):
         if executor.began:
-            facts = host.etcd.read_facts("unit")
-        assert not host.etcd.is_forced(), "etcd is running with --force-new-cluster."
+            facts = host.etcd.read_facts("unit", "process")
+        assert not facts.forced, "etcd is running with --force-new-cluster."
         assert not facts.unit.forced, "etcd would start with --force-new-cluster."
         assert not facts.unit.fenced, "The host is still fenced."
         require(check_starts_at_boot(facts))

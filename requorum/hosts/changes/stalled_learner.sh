@@ -27,7 +27,8 @@ exit_if_learner_stalls() {
         fi
         sleep 0.05
     done
-    if etcd_lives && ! serves; then
+    # Most learners stall, and a needless restart costs no more than a long wait for the answer.
+    if etcd_lives && ! serves_in=0.1s serves; then
         echo "The learner has stored a Raft snapshot but does not serve." \
             "Restarting it to skip etcd's publish timeout."
         exit "$stall_exit_code"

@@ -10,11 +10,12 @@ import shlex
 import threading
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
+from functools import partial
 
 from requorum.audit.journal.file import JournalError
 from requorum.common import progress
 from requorum.common.problems import REBUILD, Evidence, Problem
-from requorum.common.threads import read_each
+from requorum.common.threads import map_concurrently, read_each
 from requorum.etcd.alarms import find_full_members
 from requorum.etcd.api.responses import LEARNER_REFUSAL, Member
 from requorum.etcd.storage.data_dir import DataDir
@@ -93,6 +94,7 @@ class Learner:
         if not self._revision:
             self._write_unless_full(listed.id)
             self._revision = survivor.revision()
+        revision = self._revision  # A failed count resets it.
         try:
             return self._obstacle_in_responses(listed.id)
         except UnexpectedOutputError as error:
@@ -102,8 +104,8 @@ class Learner:
         own = remotes[self._etcd.name], conf.snap_dir
         other = remotes[survivor.name], survivor.surveyed.conf.snap_dir
         # Under constant writes a database cannot be read. The members' hashes are still compared after the promotion.
-        if have_common_record(own, self._revision, other) is False:
-            return f"The learner's database lacks the survivor's newest record up to revision {self._revision}."
+        if have_common_record(own, revision, other) is False:
+            return f"The learner's database lacks the survivor's newest record up to revision {revision}."
         return ""
 
     def _write_unless_full(self, learner_id: int) -> None:
@@ -124,17 +126,16 @@ class Learner:
             return f"The learner has an alarm: {', '.join(alarms)}."
         if status.revision < self._revision:
             return f"The learner is at revision {status.revision}. The survivor is at {self._revision}."
-        count = self._count_keys(self._etcd)
-        expected = self._count_keys(survivor)
+        count, expected = map_concurrently(partial(self._count_keys, self._revision), (self._etcd, survivor))
         if count != expected:
             self._has_other_data = True
             return f"The learner has {count} keys at revision {self._revision}. The survivor has {expected}."
         return ""
 
-    def _count_keys(self, etcd: EtcdMember) -> int:
+    def _count_keys(self, revision: int, etcd: EtcdMember) -> int:
         """Count a member's keys at the test revision, with a serializable read: a learner refuses linearizable ones."""
         seconds = 20 + seconds_to_load(self._cluster.survivor.surveyed)
-        count = f"get '' --prefix --keys-only --limit=1 --consistency=s --rev={self._revision} -w json"
+        count = f"get '' --prefix --keys-only --limit=1 --consistency=s --rev={revision} -w json"
         script = f"{CTL}PATIENCE={seconds}s ctl {count}"
         result = self._cluster.run.remotes[etcd.name].run(script, seconds=seconds + 10)
         try:
