@@ -8,9 +8,11 @@ import re
 import shlex
 import sys
 import time
+from collections.abc import Sequence
 from contextlib import suppress
+from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, cast
 
 from requorum.audit.stdout import show
 from requorum.cli import fleet
@@ -18,10 +20,12 @@ from requorum.cli.cluster import count_of, load_cluster, location_argument, warn
 from requorum.cli.json_output import Document, add_option
 from requorum.cli.parser import USAGE_ERROR, Parser, identities_of, path_argument
 from requorum.common import invocation
+from requorum.common.imports import quick_imports
 from requorum.common.parsing.backup_names import MANIFEST
 from requorum.common.parsing.location import Location
 
 if TYPE_CHECKING:
+    from requorum.audit.integrity.verify import Status
     from requorum.hosts.procedures.backup.restore_test import RestoreTestResult
     from requorum.inventory import Inventory
 
@@ -68,9 +72,10 @@ def add_arguments(parser: Parser) -> None:
 
 
 def run(args: argparse.Namespace) -> int:
-    from requorum.audit.integrity.verify import NotARunError, Status, is_backup, verify
-    from requorum.audit.integrity.verify_text import describe_verification, rows_of
-    from requorum.audit.progress_display import ProgressDisplay
+    with quick_imports():
+        from requorum.audit.integrity.verify import NotARunError, Status, is_backup, verify
+        from requorum.audit.integrity.verify_text import describe_verification, rows_of
+        from requorum.audit.progress_display import ProgressDisplay
 
     if args.directory is None:
         return _test_newest(args)
@@ -218,7 +223,6 @@ def _verify_data(args: argparse.Namespace, kind: str) -> int:
     from requorum.audit.integrity.verify import Finding
     from requorum.audit.integrity.verify_text import describe_rows
     from requorum.audit.progress_display import ProgressDisplay
-    from requorum.hosts.procedures.backup.verification import verify_backup, verify_file
 
     if args.digest or args.allowed_signers:
         args.parser.error(f"{args.directory} is a {kind}, which has no seal. Omit --digest and --allowed-signers.")
@@ -231,14 +235,27 @@ def _verify_data(args: argparse.Namespace, kind: str) -> int:
         return USAGE_ERROR
     began = time.monotonic()
     with ProgressDisplay(sys.stdout).running():
-        verify = verify_backup if kind == "backup" else verify_file
-        status, rows = verify(args.directory, identities, inventory)
+        status, rows = _check_data(args.directory, kind, identities, inventory)
     findings = [Finding(label, "", text) for label, text in rows if label == "mismatch"]
     args.document.update(_describe(kind, args.directory, status.name, rows), findings=findings)
     args.document.update(restored=dict(rows).get("restored", ""), seconds=round(time.monotonic() - began, 1))
     args.document.update(next=[text for label, text in rows if label == "next"])
     show(describe_rows(rows))
     return status
+
+
+def _check_data(
+    location: Location, kind: str, identities: Sequence[Path], inventory: Inventory | None
+) -> tuple[Status, list[tuple[str, str]]]:
+    from requorum.offline.salvage.inspection.verification import verify_file
+
+    if kind == "snapshot" and inventory is None:
+        return verify_file(cast(Path, location), identities, None)
+    from requorum.hosts.procedures.backup.verification import try_restore, verify_backup  # slow to import
+
+    if kind == "snapshot" and inventory:
+        return verify_file(cast(Path, location), identities, partial(try_restore, inventory))
+    return verify_backup(location, identities, inventory)
 
 
 def _describe(kind: str, directory: Location, status: str, rows: list[tuple[str, str]]) -> Document:

@@ -131,6 +131,8 @@ class Snapshot:
     is_openshift: bool = False
     is_k3s: bool = False
     """It is the data of k3s or RKE2."""
+    names_hash: int = 0
+    """The sum of a hash of each key's name, with which a trial shows that etcd has loaded the same ones."""
 
     def path_in(self, backup_directory: PurePosixPath) -> PurePosixPath:
         """Return where a host has the file during a restore. A file of this name is complete and has been verified."""

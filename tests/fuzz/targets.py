@@ -20,7 +20,7 @@ from requorum.etcd.storage.errors import DataError
 from requorum.etcd.storage.expected_state import predict
 from requorum.etcd.storage.key_digests import read_digests
 from requorum.etcd.storage.kubernetes_objects import is_terminating
-from requorum.etcd.storage.protobuf import encode, parse
+from requorum.etcd.storage.protobuf import decode_key_value, encode, parse, signed
 from requorum.etcd.storage.replayed import pending_writes, read_leases
 from requorum.etcd.storage.requests import read_request, read_sender
 from requorum.etcd.storage.store_check import RecordCheck
@@ -133,6 +133,7 @@ def read_message(data: bytes) -> bool:
     except DataError:
         assert not results
         assert not is_record
+        assert not _attempt(lambda: decode_key_value(data))
         return False
     one, two, three = map(message.number, (1, 2, 3))
     assert results == [
@@ -140,6 +141,8 @@ def read_message(data: bytes) -> bool:
         (one, two, three),
         (one, two, message.bytes(3)),
     ]
+    version, lease = message.number(4), signed(message.number(6))
+    assert decode_key_value(data) == (message.bytes(1), two, three, version, message.bytes(5), lease)
     _attempt(
         lambda: read_sender(data),
         lambda: read_auth_store(1, [data], [data]),

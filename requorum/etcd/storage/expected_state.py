@@ -18,7 +18,7 @@ from requorum.etcd.storage.bolt_reader import Image
 from requorum.etcd.storage.errors import DataError, GapError
 from requorum.etcd.storage.mvcc import NOSPACE, Key, Keyspace, compared_ranges
 from requorum.etcd.storage.permissions import Gate
-from requorum.etcd.storage.protobuf import parse, signed
+from requorum.etcd.storage.protobuf import decode_key_value
 from requorum.etcd.storage.requests import key_text, read_request
 from requorum.etcd.storage.v2_keys import first_differences
 from requorum.etcd.storage.wal.log import Entry
@@ -121,15 +121,14 @@ def load_keys(image: Image, store: Keyspace) -> None:
     buckets = read_buckets(image)
     store.leases.update(int.from_bytes(item, "big", signed=True) for item, _ in buckets.get(b"lease", ()))
     earlier = 0
-    for item, value in buckets.get(b"key", ()):
+    for item, record in buckets.get(b"key", ()):
         main, tombstone = revision_of(item)
         if not earlier <= main <= store.revision:
             raise DataError(f"expected revisions in order up to {store.revision}, found {main} after {earlier}")
         earlier = main
-        record = parse(value)
-        name, key = record.bytes(1), Key(record.number(2), main, record.number(4), signed(record.number(6)))
+        name, created, _, version, value, lease = decode_key_value(record)
         # `snapshot restore --bump-revision` leaves a record without a name, which clients do not see.
-        store.load_record(main, name, key if name and not tombstone else None, record.bytes(5))
+        store.load_record(main, name, Key(created, main, version, lease) if name and not tombstone else None, value)
 
 
 def read_users_and_roles(image: Image | None) -> AuthStore:

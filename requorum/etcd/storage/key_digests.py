@@ -11,7 +11,7 @@ from requorum.etcd.storage.bolt_reader import Image
 from requorum.etcd.storage.expected_state import read_keyspace
 from requorum.etcd.storage.mvcc import compared_ranges
 from requorum.etcd.storage.permissions import Gate
-from requorum.etcd.storage.protobuf import parse
+from requorum.etcd.storage.protobuf import decode_key_value
 from requorum.etcd.storage.requests import read_request
 from requorum.etcd.storage.wal.log import Entry
 from requorum.etcd.versions import NEWEST_REHEARSED, capabilities
@@ -65,9 +65,9 @@ def _stored(image: Image, revision: int) -> dict[bytes, bytes]:
         main, is_tombstone = revision_of(item)
         if main > revision:
             break
-        fields = parse(record)
+        key, _, _, _, value, _ = decode_key_value(record)
         if is_tombstone:
-            values.pop(fields.bytes(1), None)
-        elif fields.bytes(1):  # a revision bump leaves a record without a key
-            values[fields.bytes(1)] = digest(fields.bytes(5))
+            values.pop(key, None)
+        elif key:  # a revision bump leaves a record without a key
+            values[key] = digest(value)
     return values

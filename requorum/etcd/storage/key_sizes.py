@@ -7,10 +7,11 @@ from __future__ import annotations
 
 import heapq
 import sqlite3
+import weakref
 from array import array
-from collections.abc import Iterable, Iterator
-from itertools import chain, repeat
-from operator import and_
+from collections.abc import Collection, Iterable, Iterator
+from itertools import chain, compress, repeat
+from operator import and_, rshift
 
 from requorum.etcd.storage.usage import KeySizes
 
@@ -25,13 +26,17 @@ class SizeTable:
     A key in memory has a slot in each array. The check writes to them itself, because a call for each record is slow.
     """
 
-    def __init__(self) -> None:
+    def __init__(self, keys_in_slots: Collection[bytes]) -> None:
+        """Take a view of the keys that have a slot, in the order of their slots."""
+        self._keys = keys_in_slots
         self.live = array("Q")
         """The number of the key's live record, followed by `SIZE_BITS` for its size; 0 if the key is deleted."""
         self.old_records = array("I")
         self.old_bytes = array("Q")
         self._pending: list[tuple[bytes, int, int, int]] = []
-        self._sql = sqlite3.connect("")  # The file is created only when the cache is full, and is unlinked at once.
+        # The file is created only when the cache is full, and is unlinked at once.
+        self._sql = sqlite3.connect("", check_same_thread=False)
+        weakref.finalize(self, self._sql.close)
         self._sql.executescript(
             "PRAGMA journal_mode = OFF; PRAGMA cache_size = -8192; CREATE TABLE records (key, number, size, live_size)"
         )
@@ -57,9 +62,9 @@ class SizeTable:
             "FROM records GROUP BY key"
         )
 
-    def by_key(self, keys_in_slots: Iterable[bytes]) -> Iterator[KeySizes]:
+    def by_key(self) -> Iterator[KeySizes]:
         """Yield the sizes of every key, including the deleted ones."""
-        in_memory = zip(keys_in_slots, _sizes_of(self.live), self.old_records, self.old_bytes, strict=False)
+        in_memory = zip(self._keys, _sizes_of(self.live), self.old_records, self.old_bytes, strict=False)
         spilled = self._sql.execute("SELECT key, live_size, count - (live_size > 0), total - live_size FROM keys")
         return chain(in_memory, spilled)
 
@@ -69,8 +74,20 @@ class SizeTable:
         in_memory = sorted(filter(None, self.live))
         return _sizes_of(heapq.merge(in_memory, chain.from_iterable(spilled)))
 
-    def close(self) -> None:
-        self._sql.close()
+    def count_live(self) -> int:
+        """Return the number of keys that exist."""
+        spilled: int = self._sql.execute("SELECT count(*) FROM keys WHERE live_size").fetchone()[0]
+        return len(self.live) - self.live.count(0) + spilled
+
+    def live_keys(self) -> Iterator[bytes]:
+        """Yield the keys that exist, in no particular order."""
+        spilled = self._sql.execute("SELECT key FROM keys WHERE live_size ORDER BY rowid")
+        return chain(compress(self._keys, self.live), chain.from_iterable(spilled))
+
+    def live_numbers(self) -> Iterator[int]:
+        """Yield the number of the newest record of each of the `live_keys`."""
+        spilled = self._sql.execute("SELECT newest FROM keys WHERE live_size ORDER BY rowid")
+        return chain(map(rshift, filter(None, self.live), repeat(SIZE_BITS)), chain.from_iterable(spilled))
 
     def _flush(self) -> None:
         self._sql.executemany("INSERT INTO records VALUES (?, ?, ?, ?)", self._pending)

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, MutableMapping
 from dataclasses import dataclass, field, replace
+from typing import NamedTuple
 
 from requorum.etcd.storage.errors import DataError
 from requorum.etcd.storage.key_order import KeyOrder, prefix_end
@@ -37,8 +38,7 @@ VALUE = 3
 """The target of a comparison on a key's value."""
 
 
-@dataclass(frozen=True, slots=True)
-class Key:
+class Key(NamedTuple):
     """A key's create_revision, mod_revision, version and lease (0 for none)."""
 
     created: int

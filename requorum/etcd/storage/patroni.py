@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import math
+import re
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field, replace
 from typing import Any
@@ -21,6 +22,9 @@ without `initialize` an empty node would create a new database.
 MEMBERS, MEMBER_VALUE = b"/members/", b'"conn_url":'
 """Parts of the key and of the value with which a node reports its state."""
 
+_NAMES = (*STALE_KEYS, "initialize", "status")
+may_be_patroni_key = re.compile(rb"%b|/(?:%b)\Z" % (MEMBERS, "|".join(_NAMES).encode())).search
+"""Matches every key that a `PatroniFinder` can use."""
 _DEFAULTS = {"loop_wait": 10, "retry_timeout": 10, "maximum_lag_on_failover": 1 << 20, "optime": 0}
 _V2_ROOT, _V2_VALUE = "/1", 4
 
@@ -71,8 +75,7 @@ class PatroniFinder:
     @property
     def wanted_keys(self) -> list[bytes]:
         """The keys that say more about the prefixes found so far."""
-        names = (*STALE_KEYS, "initialize", "status")
-        return [prefix + b"/" + name.encode() for prefix, _ in self._clusters for name in names]
+        return [prefix + b"/" + name.encode() for prefix, _ in self._clusters for name in _NAMES]
 
     def add_key(self, key: bytes, value: bytes, *, is_v2: bool = False) -> None:
         """Process a key. Only a node's report or Patroni's settings establish that a prefix is Patroni's."""

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from dataclasses import dataclass, field
 from functools import lru_cache
 
@@ -10,6 +11,10 @@ from requorum.etcd.storage.errors import DataError
 VARINT, FIXED64, BYTES, FIXED32 = 0, 1, 2, 5
 NUMBER = rb"[\x80-\xff]{0,9}[\x00-\x7f]"
 """The regular expression for a varint."""
+after_key = re.compile(rb"\x10(%b)\x18(%b)\x20(%b)(?:\x2a(%b))?" % ((NUMBER,) * 4)).match
+"""The two revisions, the version and the length of the value in an mvccpb.KeyValue. etcd leaves out an empty value."""
+only_lease = re.compile(rb"\x30(%b)" % NUMBER).fullmatch
+_MAX_NUMBERS = 1 << 15
 
 
 def varint(buffer: bytes, at: int) -> tuple[int, int]:
@@ -25,7 +30,18 @@ def varint(buffer: bytes, at: int) -> tuple[int, int]:
     raise DataError(f"expected a protobuf number at byte {at}, found the end of the message or more than ten bytes")
 
 
-@dataclass(frozen=True, slots=True)
+class _Numbers(dict[bytes, int]):
+    def __missing__(self, encoded: bytes) -> int:
+        if len(self) >= _MAX_NUMBERS:
+            self.clear()
+        return self.setdefault(encoded, varint(encoded, 0)[0])
+
+
+DECODED = _Numbers()
+"""The value of any varint. A lookup is faster than the call of a cached function."""
+
+
+@dataclass(slots=True)  # a frozen one is several times slower to create
 class Message:
     numbers: dict[int, int] = field(default_factory=dict)
     """The last value of each varint field."""
@@ -71,6 +87,26 @@ def encode_key_value(key: bytes, created: int, revision: int, version: int, valu
         # A lease ID can be negative, and protobuf encodes that as an unsigned number.
         encoded += encode_field(6, lease % (1 << 64))
     return encoded
+
+
+def decode_key_value(record: bytes) -> tuple[bytes, int, int, int, bytes, int]:
+    """Return the arguments of `encode_key_value` for a record. Raises DataError if it is malformed.
+
+    The layout that etcd writes is recognized at once. Anything else goes to `parse`, so results and errors are the same.
+    """
+    size = len(record)
+    key_end = record[1] + 2 if size > 1 and record[0] == 0x0A and record[1] < 0x80 else size
+    if match := after_key(record, key_end):
+        created, revision, version, length = match.groups(b"\0")
+        start = match.end()
+        end = start + DECODED[length]
+        lease = only_lease(record, end) if end < size else None
+        if end == size or lease:
+            lease_id = signed(DECODED[lease[1]]) if lease else 0
+            return record[2:key_end], DECODED[created], DECODED[revision], DECODED[version], record[start:end], lease_id
+    message = parse(record)
+    number = message.number
+    return message.bytes(1), number(2), number(3), number(4), message.bytes(5), signed(number(6))
 
 
 def signed(value: int) -> int:

@@ -7,7 +7,6 @@ breaks these rules although the tree stays readable (etcd: mvcc/kvstore_txn.go, 
 
 from __future__ import annotations
 
-import re
 import struct
 from collections.abc import Iterable
 
@@ -16,27 +15,14 @@ from requorum.etcd.storage.auth_store import read_auth_store
 from requorum.etcd.storage.bolt_pages import Item
 from requorum.etcd.storage.errors import DataError
 from requorum.etcd.storage.key_sizes import SIZE_BITS, SIZE_MASK, SizeTable
-from requorum.etcd.storage.protobuf import NUMBER, as_varint, parse, varint
+from requorum.etcd.storage.protobuf import DECODED, after_key, as_varint, only_lease, parse
 
 _MAX_SEEN_BYTES, _BYTES_PER_KEY = 140 << 20, 110
 """The memory for a dictionary of keys, and what each takes besides its text."""
 _SLOT_BITS = 24
 _SLOT_MASK = (1 << _SLOT_BITS) - 1
 _REVISION = struct.Struct(">QxQ")
-_after_key = re.compile(rb"\x10%b\x18(%b)\x20(%b)\x2a(%b)" % ((NUMBER,) * 4)).match
-"""The two revisions, the version and the length of the value in a record."""
 _CONTINUED = [bytes([low | 0x80]) for low in range(128)]
-_is_lease = re.compile(rb"\x30%b" % NUMBER).fullmatch
-_MAX_NUMBERS = 1 << 15
-
-
-class _Numbers(dict[bytes, int]):
-    """Decoded varints. A lookup is faster than the call of a cached function."""
-
-    def __missing__(self, encoded: bytes) -> int:
-        if len(self) >= _MAX_NUMBERS:
-            self.clear()
-        return self.setdefault(encoded, varint(encoded, 0)[0])
 
 
 class BrokenHistoryError(DataError):
@@ -46,42 +32,31 @@ class BrokenHistoryError(DataError):
 class RecordCheck:
     """Check the bucket `key`, leaf by leaf. Versions are followed for as many keys as fit in memory."""
 
-    def __init__(self, compacted: int, finished: int = 0, sizes: SizeTable | None = None) -> None:
-        """Take the revisions of the last compaction that has begun and of the last finished one, and a table to fill."""
+    def __init__(self, compacted: int, finished: int = 0) -> None:
+        """Take the revisions of the last compaction that has begun and of the last finished one."""
         self._thinned = range(finished - MARGIN // 2, finished + 1)  # A bump only marks older revisions as compacted.
         self._compacted, self._position, self._room = max(1, compacted), (0, 0), _MAX_SEEN_BYTES
         self._newest: dict[bytes, int] = {}  # a key's version, which is 0 once it is deleted, and its slot
-        self._sizes = sizes
-        self._records = 0
+        self.sizes = SizeTable(self._newest.keys())
+        self.count = 0
+        """The number of records so far. They are numbered from 0."""
+        self.bump_record = -1
+        """The number of the empty record that the last bump has left, or -1."""
         self._encoded = b""  # the last revision as a varint
-        self._numbers = _Numbers()
         self.begins_late = False
         """It was never compacted, and lacks the first revision. `etcdctl migrate` writes such a store, with gaps."""
-
-    @property
-    def followed_keys(self) -> Iterable[bytes]:
-        """The keys in memory, in the order of their slots."""
-        return self._newest.keys()
-
-    def count_keys(self) -> int | None:
-        """Return the number of live keys; None if the keys do not fit in memory."""
-        if self._room <= 0:
-            return None
-        return sum(state > _SLOT_MASK for state in self._newest.values())
 
     def add(self, page: int, items: list[Item]) -> None:
         """Check the next leaf. Raises DataError. This loop dominates an inspection, so it avoids calls."""
         newest, compacted, room, (last, last_sub) = self._newest, self._compacted, self._room, self._position
-        numbers = self._numbers
         unpack = _REVISION.unpack_from
         encoded = self._encoded
         block = last >> 7
         high = encoded[1:]
-        sizes = self._sizes
-        number = self._records
-        if sizes:
-            sizes.reserve(len(newest) + len(items))
-        for flags, name, record in items:
+        sizes = self.sizes
+        sizes.reserve(len(newest) + len(items))
+        live = sizes.live
+        for number, (flags, name, record) in enumerate(items, self.count):
             is_deletion = len(name) != 17
             if flags or (is_deletion and name[17:] != b"t") or name[8] != 0x5F:
                 raise DataError(f"expected only revisions in page {page}, found another item")
@@ -100,14 +75,16 @@ class RecordCheck:
             size = len(record)
             version = 0
             end = record[1] + 2 if size > 1 and record[0] == 0x0A and 0 < record[1] < 0x80 else size
-            if match := _after_key(record, end):  # the usual layout, which is not parsed
-                modified, stored, length = match.groups()
-                rest = match.end() + numbers[length]
-                if modified == encoded and (rest == size or _is_lease(record, min(rest, size))):
-                    key, version = record[2:end], numbers[stored]
+            if match := after_key(record, end):  # the usual layout, which is not parsed
+                _, modified, stored, length = match.groups(b"\0")
+                rest = match.end() + DECODED[length]
+                if modified == encoded and (rest == size or only_lease(record, min(rest, size))):
+                    key, version = record[2:end], DECODED[stored]
             if is_deletion or not version:
                 if not record and main <= compacted + 1:
-                    continue  # A bump leaves an empty record, at its compaction or right after it.
+                    # A bump leaves an empty record, at its compaction or right after it.
+                    self.bump_record = -1 if is_deletion else number
+                    continue
                 key, version = _parse_record(record, main, is_deletion=is_deletion)
             earlier = newest.get(key, -1)
             if earlier > _SLOT_MASK:
@@ -117,29 +94,25 @@ class RecordCheck:
                     raise _out_of_sequence(main, page)
             elif version != 1 and main > compacted and room > 0:
                 raise _out_of_sequence(main, page)
-            number += 1
             if earlier >= 0:
                 slot = earlier & _SLOT_MASK
             elif room > 0:
                 slot = len(newest)
                 room -= len(key) + _BYTES_PER_KEY
             else:
-                if sizes:
-                    sizes.spill(key, number, size, is_deletion=is_deletion)
+                sizes.spill(key, number, size, is_deletion=is_deletion)
                 continue
             newest[key] = version << _SLOT_BITS | slot
-            if sizes is None:
-                continue
             if earlier > _SLOT_MASK:
                 sizes.old_records[slot] += 1
-                sizes.old_bytes[slot] += sizes.live[slot] & SIZE_MASK
+                sizes.old_bytes[slot] += live[slot] & SIZE_MASK
             if is_deletion:
                 sizes.old_records[slot] += 1
                 sizes.old_bytes[slot] += size
-                sizes.live[slot] = 0
+                live[slot] = 0
             else:
-                sizes.live[slot] = number << SIZE_BITS | size
-        self._records = number
+                live[slot] = number << SIZE_BITS | size
+        self.count += len(items)
         self._encoded = encoded
         self._room, self._position = room, (last, last_sub)
 

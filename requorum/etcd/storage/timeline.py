@@ -188,7 +188,8 @@ class _Recorder(Keyspace):
                 del self.key_counts[:], self.deletions[:], self.terminations[:]
                 self._terminating.clear()
             self._loading = revision
-        is_recorded, old = revision > self.first_revision, self.keys.get(name)
+        is_recorded = revision > self.first_revision
+        old = self.keys[name] if name in self.keys else None  # noqa: SIM401 - `get` raises and catches, which is slow
         if old and old.lease:
             self._lease_sizes[old.lease] -= 1
             if not self._lease_sizes[old.lease]:

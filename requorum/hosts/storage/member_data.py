@@ -327,5 +327,6 @@ class VerifiedDatabase:
 def verify_database(remote: Remote, database: str) -> VerifiedDatabase:
     """Fetch a snapshot or a copied database, and check every page and record. Raises DataError and RemoteError."""
     with fetched_store(remote, database) as store:
-        store.verify(with_index=True)[0].check_freelist()
-        return VerifiedDatabase(store.db.revision, store.key_count)
+        verified = store.verify()
+        verified.pages.check_freelist()
+        return VerifiedDatabase(store.db.revision, verified.key_count)

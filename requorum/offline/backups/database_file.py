@@ -8,7 +8,7 @@ import re
 import zlib
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import closing, suppress
+from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import BinaryIO, Literal, NamedTuple
 
@@ -17,12 +17,11 @@ from requorum.etcd.storage.backend import Db, find_buckets, revision_of, user_ke
 from requorum.etcd.storage.bolt_pages import HEAD, HEADER, LEAF, Item, has_both_metas, newest_meta, page
 from requorum.etcd.storage.bolt_reader import Image, scan
 from requorum.etcd.storage.errors import DataError
-from requorum.etcd.storage.key_sizes import SizeTable
 from requorum.etcd.storage.protobuf import parse
 from requorum.etcd.storage.store_check import BrokenHistoryError
 from requorum.etcd.storage.usage import Space, Usage, compute_usage
 from requorum.offline.backups.file_types import BLOCK, CHECKSUM_BYTES
-from requorum.offline.backups.key_store import SnapshotStore, Verified, explaining_disk_errors
+from requorum.offline.backups.key_store import Contents, LeafTable, SnapshotStore, Verified, explaining_disk_errors
 
 NO_META = "Both meta pages of the database are unreadable."
 _CHUNK = 4 << 20
@@ -71,8 +70,8 @@ class Database:
     etcd_version: str = ""
     usage: Usage | None = None
     space: Space | None = None
-    counted_keys: int | None = None
-    """The number of live keys, if the check could count them without an index."""
+    key_count: int = 0
+    contents: Contents | None = None
     sha256: str = ""
     has_checksum: bool = False
     damage: str = ""
@@ -105,7 +104,7 @@ class Database:
             return
         yield from self.flaws
         db = self.store.db
-        keys = self.store.key_count if self.counted_keys is None else self.counted_keys
+        keys = self.key_count
         free = FreePages(self.image, db, self.used_pages)
         # etcd writes to free pages while it sends a snapshot, and repeats an interrupted commit from its WAL.
         is_behind = not self.has_checksum and free.revision > db.revision + unapplied_writes
@@ -143,7 +142,7 @@ def inspect_database(
 ) -> Database:
     """Check every page and record, and a snapshot's checksum meanwhile. Raises OSError.
 
-    With `for_restore`, the result has `sha256` and an index of the keys. Otherwise it has `usage` and `space`,
+    With `for_restore`, the result has `sha256` and `contents`. Otherwise it has `usage` and `space`,
     unless `with_usage` is turned off to save time.
     """
     size, image = os.fstat(file.fileno()).st_size, FileImage(file)
@@ -184,29 +183,26 @@ def inspect_database(
     return database
 
 
-def _measure(database: Database, store: SnapshotStore) -> Verified:
-    """Verify a store, and record what fills it."""
-    page_size = store.db.page_size
-    with explaining_disk_errors(), closing(SizeTable()) as sizes:
-        verified = store.verify(with_index=False, sizes=sizes)
-        sizes.finish()
-        keys = sizes.by_key(verified.records.followed_keys)
-        usage = compute_usage(keys, sizes.live_sizes(), page_size, verified.other_pages)
+def _measure(database: Database, verified: Verified, page_size: int) -> None:
+    """Record what fills a store."""
+    sizes = verified.records.sizes
+    usage = compute_usage(sizes.by_key(), sizes.live_sizes(), page_size, verified.other_pages)
     in_use = verified.pages.used.count(1) * page_size
     # Live and old records share pages, so those are divided in proportion.
     history = round((in_use - verified.other_pages * page_size) * usage.history_share)
     database.space = Space(live=in_use - history, history=history, free=database.size - in_use)
     database.usage = usage
-    database.counted_keys = usage.keys
-    return verified
 
 
 def _check_contents(database: Database, store: SnapshotStore, *, for_restore: bool, with_usage: bool) -> None:
-    if with_usage and not for_restore:
-        verified = _measure(database, store)
-    else:
-        verified = store.verify(with_index=for_restore)
-        database.counted_keys = verified.records.count_keys()
+    table = LeafTable()
+    verified = store.verify(table.add if for_restore else None)
+    with explaining_disk_errors():
+        if for_restore:
+            database.contents = store.summarize(verified.records, table)
+        elif with_usage:
+            _measure(database, verified, store.db.page_size)
+    database.key_count = verified.key_count
     database.used_pages = verified.pages.used
     database.begins_late = verified.records.begins_late
     try:

@@ -5,12 +5,14 @@ from __future__ import annotations
 import sqlite3
 import threading
 import weakref
-from collections import deque
-from collections.abc import Iterable, Iterator
+import zlib
+from array import array
+from bisect import bisect_right
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
 from functools import cached_property, lru_cache, partial
-from itertools import chain, compress, takewhile
+from itertools import chain, compress, repeat, takewhile
 from operator import itemgetter
 from typing import Any, NamedTuple
 
@@ -21,13 +23,14 @@ from requorum.etcd.storage.bolt_pages import HEAD, Bucket, Item, Meta, Page, new
 from requorum.etcd.storage.bolt_reader import Image, leaves, page_at, scan
 from requorum.etcd.storage.control_plane import KUBERNETES_PREFIXES
 from requorum.etcd.storage.errors import DataError
-from requorum.etcd.storage.key_sizes import SizeTable
-from requorum.etcd.storage.patroni import MEMBERS, PatroniCluster, PatroniFinder
-from requorum.etcd.storage.protobuf import parse, signed
+from requorum.etcd.storage.patroni import MEMBERS, PatroniCluster, PatroniFinder, may_be_patroni_key
+from requorum.etcd.storage.protobuf import decode_key_value
 from requorum.etcd.storage.store_check import RecordCheck, check_items
 from requorum.etcd.storage.wal.segment import crc32c
 from requorum.etcd.versions import release_of, shown
 
+hash_name = zlib.crc32
+"""The hash of one key in `Snapshot.names_hash`."""
 _KEYS = b"key"
 _key_and_value = itemgetter(1, 2)
 _INDEX_BITS = 16
@@ -48,18 +51,13 @@ class KeyValue:
     @classmethod
     def of(cls, record: bytes) -> KeyValue:
         """Decode a stored record. Raises DataError."""
-        message = parse(record)
-        number = message.number
-        return cls(message.bytes(1), number(2), number(3), number(4), message.bytes(5), signed(number(6)))
+        return cls(*decode_key_value(record))
 
 
-@dataclass(frozen=True, slots=True)
-class _Index:
+class _Index(NamedTuple):
     locations: KeyIndex
     """The newest record of each key that exists. The empty record of a bump has the empty key, which no client sees."""
     records: int
-    records_hash: int
-    last_record: int
 
 
 class Verified(NamedTuple):
@@ -69,6 +67,47 @@ class Verified(NamedTuple):
     records: RecordCheck
     other_pages: int
     """The number of pages in use outside the bucket `key`."""
+    key_count: int
+
+
+class Contents(NamedTuple):
+    """What a restore has to know of a store's keys. `Snapshot` explains the fields."""
+
+    is_kubernetes: bool
+    is_openshift: bool
+    is_k3s: bool
+    patroni: tuple[PatroniCluster, ...]
+    last_record: int
+    records_hash: int
+    live_hash: int
+    names_hash: int
+
+
+class LeafTable:
+    """Collects the places and the hash of all records, while they are checked."""
+
+    def __init__(self) -> None:
+        self._pages = array("Q")
+        self._first_numbers = array("Q")
+        self._count = 0
+        self.hash = crc32c(_KEYS)
+        self.last_record = 0
+
+    def add(self, leaf: Page, items: list[Item]) -> None:
+        if items:
+            self._pages.append(leaf.id)
+            self._first_numbers.append(self._count)
+            self._count += len(items)
+            self.hash = _extend_hash(self.hash, items)
+            self.last_record = revision_of(items[-1][1])[0]
+
+    def place_of(self, number: int) -> int:
+        leaf = bisect_right(self._first_numbers, number) - 1
+        return self._pages[leaf] << _INDEX_BITS | number - self._first_numbers[leaf]
+
+
+def _extend_hash(crc: int, items: Iterable[Item]) -> int:
+    return crc32c(b"".join(chain.from_iterable(map(_key_and_value, items))), crc)
 
 
 def with_bump_record(live_hash: int, revision: int) -> int:
@@ -90,31 +129,52 @@ class SnapshotStore:
         # A cached method would be a reference cycle, and would keep the index until the next garbage collection.
         self._items_of = lru_cache(maxsize=8)(partial(_read_items, image, self._meta, self._buckets[_KEYS]))
 
-    def verify(self, *, with_index: bool, sizes: SizeTable | None = None) -> Verified:
-        """Check every page and record. The index of the keys, which most methods need, can be built in the same pass."""
+    def verify(self, visit: Callable[[Page, list[Item]], None] | None = None) -> Verified:
+        """Check every page and record, and count the keys. `visit` gets each leaf of records that has passed."""
         finished = int.from_bytes(self._find(b"meta", b"finishedCompactRev")[:8], "big")
         pages = PageCheck(self._image, self._meta)
-        records = RecordCheck(self.db.compact_revision, finished, sizes)
+        records = RecordCheck(self.db.compact_revision, finished)
         check_items(b"", pages.items(Bucket(self._meta.root, None)))
         for name in self._buckets:
             check_items(name, pages.items(self._buckets[name]) if name != _KEYS else ())
         other_pages = pages.used.count(1)
-
-        def checked(task: progress.Task) -> Iterator[tuple[Page, list[Item]]]:
+        with progress.task("Read the database", total=self.db.size) as task, explaining_disk_errors():
             done = 0
             for number, (leaf, items) in enumerate(pages.leaves(self._buckets[_KEYS])):
                 records.add(leaf.id, items)
-                yield leaf, items
+                if visit:
+                    visit(leaf, items)
                 done += len(leaf.data)
                 if not number % 64:
                     task.update(done)
+            records.sizes.finish()
+            return Verified(pages, records, other_pages, records.sizes.count_live())
 
-        with progress.task("Read the database", total=self.db.size) as task:
-            if with_index:
-                self._index = self._build_index(checked(task))
-            else:
-                deque(checked(task), maxlen=0)
-        return Verified(pages, records, other_pages)
+    def summarize(self, records: RecordCheck, table: LeafTable) -> Contents:
+        """Describe the keys from what `verify` has collected. Sorting them into an index would take longer than the check."""
+        live_keys = records.sizes.live_keys
+
+        def has_prefix(*prefixes: bytes) -> bool:
+            return any(map(bytes.startswith, live_keys(), repeat(prefixes)))
+
+        numbered = zip(live_keys(), records.sizes.live_numbers(), strict=True)
+        candidates = compress(numbered, map(may_be_patroni_key, live_keys()))
+        patroni = self._find_patroni(KeyIndex((key, number, table.place_of(number), 0) for key, number in candidates))
+        is_kubernetes = has_prefix(*KUBERNETES_PREFIXES)
+        if records.count == records.sizes.count_live():
+            records_hash = live_hash = table.hash
+        else:
+            records_hash, live_hash = self._hash_without_history(records)
+        return Contents(
+            is_kubernetes=is_kubernetes,
+            is_openshift=is_kubernetes and has_prefix(b"/openshift.io/"),
+            is_k3s=is_kubernetes and has_prefix(b"/bootstrap/"),  # where k3s and RKE2 keep their certificates
+            patroni=patroni,
+            last_record=table.last_record,
+            records_hash=records_hash,
+            live_hash=live_hash,
+            names_hash=sum(map(hash_name, live_keys())),
+        )
 
     def contents(self) -> dict[bytes, Iterator[tuple[bytes, bytes]]]:
         return read_buckets(self._image)
@@ -132,62 +192,55 @@ class SnapshotStore:
     @property
     def key_count(self) -> int:
         """The number of keys that exist at the newest revision."""
-        return len(self._index.locations) - (self._bump_record >= 0)
-
-    @property
-    def is_kubernetes(self) -> bool:
-        """Whether any key is one that a Kubernetes API server writes."""
-        first = map(self._index.locations.first, KUBERNETES_PREFIXES)
-        return any(location and location.key.startswith(KUBERNETES_PREFIXES) for location in first)
-
-    @property
-    def is_openshift(self) -> bool:
-        return any(self.between(b"/openshift.io/", b"/openshift.io0"))
-
-    @property
-    def is_k3s(self) -> bool:
-        """Whether it has the key in which k3s and RKE2 keep their certificates."""
-        return self.is_kubernetes and any(self.between(b"/bootstrap/", b"/bootstrap0"))
+        first = self._index.locations.first(b"")
+        has_bump_record = first is not None and not first.key
+        return len(self._index.locations) - has_bump_record
 
     @property
     def patroni(self) -> tuple[PatroniCluster, ...]:
+        return self._find_patroni(self._index.locations)
+
+    def _find_patroni(self, index: KeyIndex) -> tuple[PatroniCluster, ...]:
         finder = PatroniFinder()
-        for location in self._index.locations.matching(MEMBERS, b"/config"):
+        for location in index.matching(MEMBERS, b"/config"):
             finder.add_key(location.key, self._read(location).value)
         for key in finder.wanted_keys:
-            for key_value in self.between(key, key + b"\0"):
-                finder.add_key(key, key_value.value)
+            for location in index.between(key, key + b"\0"):
+                finder.add_key(key, self._read(location).value)
         return finder.clusters
 
-    @property
-    def last_record(self) -> int:
-        """The revision of the last record, to which a bump is added. After a compaction it can be below the store's."""
-        return self._index.last_record
-
-    def hashes(self) -> tuple[int, int]:
+    def _hash_without_history(self, records: RecordCheck) -> tuple[int, int]:
         """Return what `etcdctl endpoint hashkv` reports for this store, and what it would after a compaction.
 
         Up to the last compacted revision, etcd hashes only the newest record of each key (mvcc/hash.go). The second
         hash leaves out the record of an earlier bump, which another bump replaces.
         """
-        index = self._index
-        if index.records == self.key_count:
-            return index.records_hash, index.records_hash
-        is_newest, bump = bytearray(index.records), self._bump_record
-        for location in index.locations.between():
-            is_newest[location.number] = 1
+        is_live = bytearray(records.count)
+        for number in records.sizes.live_numbers():
+            is_live[number] = 1
+        compacted = self.db.compact_revision.to_bytes(8, "big") + b"\xff"
         stored = live = crc32c(_KEYS)
-        for number, (_, revision, record) in enumerate(scan(self._image, self._meta, self._buckets[_KEYS])):
-            if is_newest[number] or revision_of(revision)[0] > self.db.compact_revision:
-                stored = crc32c(record, crc32c(revision, stored))
-            if is_newest[number] and number != bump:
-                live = crc32c(record, crc32c(revision, live))
+        first = 0
+        for leaf in leaves(self._image, self._meta, self._buckets[_KEYS]):
+            items = leaf.items()
+            hashed = []
+            for number, item in enumerate(items, first):
+                if item[1] > compacted or is_live[number] or number == records.bump_record:
+                    hashed.append(item)
+            stored = _extend_hash(stored, hashed)
+            live = _extend_hash(live, compress(items, is_live[first : first + len(items)]))
+            first += len(items)
         return stored, live
 
     def records(self) -> Iterator[Item]:
         """Yield the stored records, in the order of their revisions."""
         items = scan(self._image, self._meta, self._buckets[_KEYS])
         return takewhile(lambda item: not 0 < self._up_to < revision_of(item[1])[0], items)
+
+    def records_backwards(self) -> Iterator[Item]:
+        """Yield all stored records, newest first."""
+        for leaf in leaves(self._image, self._meta, self._buckets[_KEYS], backwards=True):
+            yield from reversed(leaf.items())
 
     def live_records(self) -> Iterator[tuple[bytes, bytes]]:
         """Yield the revision and the content of each record that a compaction would keep."""
@@ -208,35 +261,22 @@ class SnapshotStore:
         page, index = divmod(location.place, 1 << _INDEX_BITS)
         return KeyValue.of(self._items_of(page)[index][2])
 
-    @property
-    def _bump_record(self) -> int:
-        """The number of the empty record that a bump has left, or -1."""
-        first = self._index.locations.first(b"")
-        return first.number if first and not first.key else -1
-
     @cached_property
     def _index(self) -> _Index:
-        return self._build_index((leaf, leaf.items()) for leaf in leaves(self._image, self._meta, self._buckets[_KEYS]))
-
-    def _build_index(self, pages: Iterable[tuple[Page, list[Item]]]) -> _Index:
-        count, crc, last = 0, crc32c(_KEYS), 0
+        count = 0
 
         def records() -> Iterator[tuple[bytes, int, int, int]]:
-            nonlocal count, crc, last
-            for leaf, stored in pages:
-                items = [item for item in stored if revision_of(item[1])[0] <= self._up_to] if self._up_to else stored
-                for place, (_, revision, record) in enumerate(items, leaf.id << _INDEX_BITS):
+            nonlocal count
+            for leaf in leaves(self._image, self._meta, self._buckets[_KEYS]):
+                for place, (_, revision, record) in enumerate(leaf.items(), leaf.id << _INDEX_BITS):
+                    if self._up_to and revision_of(revision)[0] > self._up_to:
+                        return
                     is_tombstone = len(revision) != 17 and revision_of(revision)[1]
                     yield user_key(record), count, place, -1 if is_tombstone else len(record)
                     count += 1
-                if items:
-                    last = revision_of(items[-1][1])[0]
-                    crc = crc32c(b"".join(chain.from_iterable(map(_key_and_value, items))), crc)
-                if len(items) < len(stored):
-                    return
 
         locations = KeyIndex(records())
-        return _Index(locations, count, crc, last)
+        return _Index(locations, count)
 
 
 def _read_items(image: Image, meta: Meta, bucket: Bucket, page: int) -> list[Item]:

@@ -6,15 +6,15 @@ a common origin, whereas the last write shows that nothing is missing.
 
 from __future__ import annotations
 
-from collections import deque
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
+from requorum.etcd.storage.backend import revision_of, user_key
 from requorum.offline.backups.database_file import FileImage
 from requorum.offline.backups.format import LastWrites, Write
 from requorum.offline.backups.key_store import KeyValue, SnapshotStore
-from requorum.offline.backups.landmarks import describe_key, read_creation
+from requorum.offline.backups.landmarks import describe_key
 
 COUNT = 128
 """So many writes are described."""
@@ -36,21 +36,33 @@ class Traces:
 
 def read_last_writes(snapshot: Path) -> LastWrites:
     """Describe the keys that were written last, of those that exist. Raises OSError and DataError."""
-    records: deque[bytes] = deque(maxlen=COUNT)
+    writes: list[Write] = []
     last_created = ""
-    highest_creation = 0
+    highest_creation = 1
     with snapshot.open("rb") as file:
         store = SnapshotStore(FileImage(file))
-        for _, record in store.live_records():
-            key, create_revision = read_creation(record)
-            if not key:  # A revision bump has left this record.
-                continue
-            records.append(record)
-            if create_revision > highest_creation and not KeyValue.of(record).lease:
-                highest_creation = create_revision
-                last_created = describe_key(key, create_revision)
-    writes = tuple(describe_write(KeyValue.of(record)) for record in records)
-    return LastWrites(writes, last_created, store.db.auth_revision)
+        for key in _list_backwards(store):
+            if len(writes) < COUNT:
+                writes.append(describe_write(key))
+            elif key.mod_revision < highest_creation:
+                break  # All remaining keys were created even earlier.
+            if key.create_revision >= highest_creation and not key.lease:
+                highest_creation = key.create_revision
+                last_created = describe_key(key.key, key.create_revision)
+    return LastWrites(tuple(reversed(writes)), last_created, store.db.auth_revision)
+
+
+def _list_backwards(store: SnapshotStore) -> Iterator[KeyValue]:
+    """Yield the keys that exist, beginning with the one that was written last."""
+    seen: set[int] = set()  # Hashes keep the memory small for a million keys.
+    for _, name, record in store.records_backwards():
+        key = user_key(record)
+        if hash(key) in seen:
+            continue
+        seen.add(hash(key))
+        _, is_deletion = revision_of(name)
+        if key and not is_deletion:  # A revision bump leaves a record without a key.
+            yield KeyValue.of(record)
 
 
 def has_missed_write(snapshot: Path, revision: int, keys: Iterable[KeyValue]) -> bool:

@@ -17,11 +17,11 @@ from requorum.etcd.storage.bolt_reader import Range
 from requorum.etcd.storage.errors import DataError
 from requorum.offline.backups.database_file import NO_META, Database, inspect_database
 from requorum.offline.backups.database_file import FileImage as FileImage
-from requorum.offline.backups.key_store import SnapshotStore
+from requorum.offline.backups.key_store import Contents, SnapshotStore
 
 ANOTHER_COPY = "Copy the file again from where it was saved, or restore another snapshot."
 _SALVAGE = "Its keys are readable. `requorum salvage` writes them to a new snapshot."
-_NO_CHECKSUM = (
+NO_CHECKSUM = (
     "has no checksum: it is a copy of a member's database, not the output of `etcdctl snapshot save`. "
     "Every record is readable, but only its WAL can reveal a damaged value. Writes that were only in the WAL are missing."
 )
@@ -73,24 +73,29 @@ def read_file(path: Path, label: str, *, is_predicted: bool = False) -> Snapshot
     With `is_predicted`, the caller knows which keys the file must have, so its free pages are not searched for lost ones.
     """
     with open_database(path, label) as database:
-        if database.damage == NO_META:
-            summary = f"{label} is not an etcd v3 snapshot or database, or its first pages are damaged."
-            raise SnapshotError(Problem("snapshot-not-a-database", "", summary, SOURCES))
-        if fault := database.damage if is_predicted else database.find_fault(has_wal=False):
-            raise damaged(label, as_clause(fault))
-        if database.flaws:
-            salvage = invocation.subcommand(f"salvage {shlex.quote(label)} -o salvaged.db")
-            remedy = f"Its keys are readable. To write them to a new snapshot, run:\n  {salvage}"
-            raise damaged(label, as_clause(database.flaws[0].sentence), remedy if label == str(path) else _SALVAGE)
+        require_intact(database, path, label, is_predicted=is_predicted)
         return describe(database, path, label)
 
 
+def require_intact(database: Database, path: Path, label: str, *, is_predicted: bool = False) -> None:
+    """Raise SnapshotError if a file has any damage. The arguments are those of `read_file`."""
+    if database.damage == NO_META:
+        summary = f"{label} is not an etcd v3 snapshot or database, or its first pages are damaged."
+        raise SnapshotError(Problem("snapshot-not-a-database", "", summary, SOURCES))
+    if fault := database.damage if is_predicted else database.find_fault(has_wal=False):
+        raise damaged(label, as_clause(fault))
+    if database.flaws:
+        salvage = invocation.subcommand(f"salvage {shlex.quote(label)} -o salvaged.db")
+        remedy = f"Its keys are readable. To write them to a new snapshot, run:\n  {salvage}"
+        raise damaged(label, as_clause(database.flaws[0].sentence), remedy if label == str(path) else _SALVAGE)
+
+
 @contextmanager
-def open_database(path: Path, label: str, *, is_member: bool = False) -> Iterator[Database]:
-    """Yield the judgment of a file that is to be restored. Raises SnapshotError if it cannot be read."""
+def open_database(path: Path, label: str, *, is_member: bool = False, for_restore: bool = True) -> Iterator[Database]:
+    """Yield the judgment of a file. `describe` needs `for_restore`. Raises SnapshotError if it cannot be read."""
     try:
         with path.open("rb") as file:
-            yield inspect_database(file, is_member=is_member, for_restore=True)
+            yield inspect_database(file, is_member=is_member, for_restore=for_restore, with_usage=False)
     except OSError as error:
         raise unreadable(label, error) from None
     except DataError as error:
@@ -104,30 +109,30 @@ def as_clause(sentence: str) -> str:
 
 def describe(database: Database, path: Path, label: str) -> Snapshot:
     """Describe a database without damage, which `open_database` has opened."""
-    store = cast(SnapshotStore, database.store)
-    records_hash, live_hash = store.hashes()
-    db = store.db
+    db = cast(SnapshotStore, database.store).db
+    contents = cast(Contents, database.contents)
     return Snapshot(
         label=label,
         size=database.size,
         sha256=database.sha256,
         revision=db.revision,
-        key_count=store.key_count,
+        key_count=database.key_count,
         has_checksum=database.has_checksum,
         modified_at=path.stat().st_mtime,
-        is_kubernetes=store.is_kubernetes,
-        is_k3s=store.is_k3s,
-        is_openshift=store.is_openshift,
-        patroni=store.patroni,
+        is_kubernetes=contents.is_kubernetes,
+        is_k3s=contents.is_k3s,
+        is_openshift=contents.is_openshift,
+        patroni=contents.patroni,
         auth_enabled=db.auth_enabled,
         etcd_version=database.etcd_version,
         consistent_index=db.consistent_index or 0,
         member_ids=frozenset((*(member.id for member in db.members), *db.removed)),
-        records_hash=records_hash,
-        live_hash=live_hash,
-        last_record=store.last_record,
+        records_hash=contents.records_hash,
+        live_hash=contents.live_hash,
+        names_hash=contents.names_hash,
+        last_record=contents.last_record,
         local_path=str(path.absolute()),
-        notes=() if database.has_checksum else (f"{label} {_NO_CHECKSUM}",),
+        notes=() if database.has_checksum else (f"{label} {NO_CHECKSUM}",),
     )
 
 

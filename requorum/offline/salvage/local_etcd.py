@@ -21,13 +21,16 @@ from typing import BinaryIO
 from requorum.common import progress
 from requorum.common.problems import Problem
 from requorum.etcd.snapshot import Snapshot
+from requorum.etcd.storage.backend import revision_of, user_key
 from requorum.etcd.storage.detach import Plan, plan_detachment
+from requorum.etcd.storage.errors import DataError
 from requorum.etcd.storage.wal.log import Entry
 from requorum.etcd.storage.wal.sandbox_log import NAME, PEERS, SEGMENT, SandboxLog, trial_entries, write_sandbox_log
 from requorum.offline.backups.file_types import BLOCK
-from requorum.offline.backups.snapshot_file import SnapshotError, read_local
+from requorum.offline.backups.key_store import KeyValue, SnapshotStore, hash_name
+from requorum.offline.backups.snapshot_file import FileImage, SnapshotError, read_local
 from requorum.offline.salvage.advice import Advice
-from requorum.offline.salvage.sandbox import FLAGS, OF_ONE_BASE, ReplayError, Sandbox
+from requorum.offline.salvage.sandbox import FLAGS, RESULT, ReplayError, Sandbox
 from requorum.remote import temp_directory
 
 _REPLAY_SECONDS = 60
@@ -63,21 +66,20 @@ class LocalSandbox(Sandbox):
     def verify_snapshot(self, result: Snapshot) -> None:
         """Let etcd load a copy of a database, and raise SnapshotError unless it has that revision and accepts a write.
 
-        etcd then deletes every key that it has loaded, so any key that remains is one that it would not serve.
+        etcd then deletes every key that it has loaded, which shows the keys that it would serve.
         """
-        entries = trial_entries(result.consistent_index)
+        reason = "It refused a write, or has other keys or revisions."
         try:
             with temp_directory() as into, progress.task("Try the snapshot in a sandbox"):
-                self.replay(result, entries, result.revision + len(entries), into, key_count=0)
-        except SnapshotError as error:
-            if error.problem.code not in OF_ONE_BASE:
-                raise
-            reason = "It refused a write, or has other keys or revisions."
-            if isinstance(error, ReplayError) and error.reason:
-                reason = error.reason
-            summary = f"A copy of the snapshot does not work with etcd {self.version}.\n{reason}"
-            remedy = f"Add the path of another copy of the data, or {self._advice.alternatives}"
-            raise SnapshotError(Problem("replay-failed", "", summary, remedy)) from None
+                self._replay_to(into / RESULT, result, trial_entries(result.consistent_index))
+                with (into / RESULT).open("rb") as file, suppress(DataError):
+                    if has_passed_trial(SnapshotStore(FileImage(file)), result):
+                        return
+        except ReplayError as error:
+            reason = error.reason or reason
+        summary = f"A copy of the snapshot does not work with etcd {self.version}.\n{reason}"
+        remedy = f"Add the path of another copy of the data, or {self._advice.alternatives}"
+        raise SnapshotError(Problem("replay-failed", "", summary, remedy))
 
     def _write_log(self, wal: BinaryIO, base: Snapshot | None, entries: Iterable[Entry]) -> SandboxLog:
         return write_sandbox_log(wal, entries, is_restored=False, peers=_PEERS)
@@ -125,6 +127,30 @@ class LocalSandbox(Sandbox):
                 raise self._failure("etcd was killed, perhaps for lack of memory.")
             log.seek(0)
             return select_errors(list(deque(log, maxlen=2000)))
+
+
+def has_passed_trial(tried: SnapshotStore, snapshot: Snapshot) -> bool:
+    """Return whether etcd has written one key to a snapshot, and has then deleted exactly its keys. Raises DataError.
+
+    Only these two revisions are read, because the earlier ones have been checked in the snapshot.
+    """
+    if tried.db.revision != snapshot.revision + 2:
+        return False
+    deleted = 0
+    names_hash = 0
+    for _, name, record in tried.records_backwards():
+        revision, is_deletion = revision_of(name)
+        if revision < tried.db.revision or not is_deletion:
+            written = KeyValue.of(record)
+            if written.mod_revision != snapshot.revision + 1:
+                return False
+            if written.version == 1:  # The snapshot does not have that key.
+                deleted -= 1
+                names_hash -= hash_name(written.key)
+            return deleted == snapshot.key_count and names_hash == snapshot.names_hash
+        deleted += 1
+        names_hash += hash_name(user_key(record))
+    return False
 
 
 def sandbox_flags(data_dir: str) -> list[str]:

@@ -68,9 +68,22 @@ class Sandbox(ABC):
             SnapshotError: The replay is impossible here, has failed, or differs from the prediction.
             LocalDiskFullError, OSError: The control node has no room for the WAL or the result.
         """
-        applied, path = base.consistent_index if base else 0, into / RESULT
+        path = into / RESULT
+        log = self._replay_to(path, base, entries)
+        result = read_file(path, f"replayed to revision {revision}", is_predicted=True)
+        require(self.check_result(result, revision, key_count))
+        return replace(
+            result,
+            modified_at=None,
+            consistent_index=log.last_index or (base.consistent_index if base else 0),
+            member_ids=log.member_ids.union(base.member_ids if base else ()),
+        )
+
+    def _replay_to(self, path: Path, base: Snapshot | None, entries: Iterable[Entry]) -> SandboxLog:
+        """Leave etcd's database at a path once it has applied every entry. Raises like `replay`."""
+        applied = base.consistent_index if base else 0
         try:
-            with tempfile.TemporaryFile(dir=into) as wal:
+            with tempfile.TemporaryFile(dir=path.parent) as wal:
                 log = self._write_log(wal, base, _above(applied, entries))
                 wal.flush()
                 wal.seek(0)
@@ -81,14 +94,7 @@ class Sandbox(ABC):
                 raise self._failure(f"etcd stopped before the last entry.\n{errors}")
         except DataError as error:
             raise self._failure(str(error)) from None
-        result = read_file(path, f"replayed to revision {revision}", is_predicted=True)
-        require(self.check_result(result, revision, key_count))
-        return replace(
-            result,
-            modified_at=None,
-            consistent_index=log.last_index or applied,
-            member_ids=log.member_ids.union(base.member_ids if base else ()),
-        )
+        return log
 
     def is_older_than(self, release: str) -> bool:
         """Return whether this etcd is known to be older than a release."""

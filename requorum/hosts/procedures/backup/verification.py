@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import errno
 import os
-import shlex
 import tarfile
 import time
 from collections.abc import Iterator, Sequence
@@ -15,12 +14,11 @@ from functools import cached_property
 from pathlib import Path, PurePosixPath
 
 from requorum.audit.integrity.verify import Status
-from requorum.common import invocation
 from requorum.common.files import sha256_of
 from requorum.common.parsing.backup_names import GITIGNORE, MANIFEST, SNAPSHOT
 from requorum.common.parsing.location import Location
 from requorum.common.problems import Problem
-from requorum.common.text import plural, size
+from requorum.common.text import size
 from requorum.etcd.snapshot import Snapshot
 from requorum.etcd.storage import v2_keys
 from requorum.etcd.storage.errors import DataError
@@ -36,28 +34,18 @@ from requorum.inventory import Inventory
 from requorum.offline.backups.catalog import open_folder
 from requorum.offline.backups.format import Backup, BackupError, DamagedManifestError, SavedFile, read_backup
 from requorum.offline.backups.plain_copy import copy_from_backup
-from requorum.offline.backups.snapshot_file import SnapshotError, damaged, read_file, read_saved_snapshot
+from requorum.offline.backups.snapshot_file import SnapshotError, read_saved_snapshot
 from requorum.offline.backups.stores.base import StoreError
-from requorum.offline.salvage.inputs import open_inputs
+from requorum.offline.salvage.inspection.verification import Row, describe_data, describe_problems, status_of
 from requorum.remote import LocalDiskFullError, Remote, RemoteError, harmless, temp_directory
 from requorum.remote.probes import space
 
-Row = tuple[str, str]
-"""A label and a text."""
-
-_DAMAGE_CODES = ("snapshot-damaged", "snapshot-rejected")
 _OTHER_HASH = "does not have the SHA-256 that the manifest lists."
 _NOT_RESTORED = "The files match the manifest, but the restore test did not pass. The cluster was not changed."
 _HEADLINES = {
     Status.INTACT: "Every file of the backup {directory} is as its manifest records it.",
     Status.DAMAGED: "The backup {directory} is damaged. Use another copy of it, or take a new backup.",
     Status.UNUSABLE: "{directory} could not be checked completely.",
-}
-_FILE_HEADLINES = {
-    Status.INTACT: "The snapshot {path} matches its checksum, and every record is readable.",
-    Status.DAMAGED: "The snapshot {path} is damaged. Do not restore it.",
-    Status.UNSEALED: "Every record of {path} is readable, but it has no checksum to verify.",
-    Status.UNUSABLE: "{path} could not be checked completely.",
 }
 RESERVE = 512 << 20
 """The bytes of memory, and of space, that must remain for the member."""
@@ -124,58 +112,13 @@ def verify_backup(
         rows += _unreadable(location, error)
     except LocalDiskFullError as error:
         rows += [("error", f"A temporary file cannot be written: {error.found}."), ("next", error.advice)]
-    status = _status_of(rows)
+    status = status_of(rows)
     return status, [*dict.fromkeys(rows), (status.name, _HEADLINES[status].format(directory=location))]
-
-
-def verify_file(path: Path, identities: Sequence[Path], inventory: Inventory | None) -> tuple[Status, list[Row]]:
-    """Verify a snapshot file, which may be packed or encrypted. The result is like that of `verify_backup`."""
-    inspect = ("next", invocation.subcommand(f"inspect {shlex.quote(str(path))}"))
-    try:
-        with open_inputs([path], identities) as (source, *others):
-            if source.unopened:
-                raise SnapshotError(source.unopened[0])
-            if others or source.database is None:
-                return Status.UNUSABLE, [inspect, (Status.UNUSABLE.name, f"{path} is not a single snapshot.")]
-            try:
-                snapshot = read_file(source.database, str(path))
-            except SnapshotError as error:  # `open_inputs` has recognized it as a database
-                is_headless = error.problem.code == "snapshot-not-a-database"
-                raise (damaged(str(path), "its first pages are unreadable") if is_headless else error) from None
-            finally:
-                source.require_unchanged()
-            rows = [("snapshot", _describe_data(snapshot.revision, snapshot.key_count, snapshot.etcd_version))]
-            rows += [("note", note) for note in snapshot.notes]
-            if inventory:
-                problems, result = try_restore(inventory, snapshot)
-                failure = [*_describe(problems), ("error", "The restore test did not pass.")]
-                rows += [("restored", result)] if result else failure
-    except SnapshotError as error:
-        rows = _describe([error.problem])
-    status = _status_of(rows)
-    if status is Status.INTACT and not snapshot.has_checksum:
-        status, rows = Status.UNSEALED, [*rows, inspect]
-    return status, [*rows, (status.name, _FILE_HEADLINES[status].format(path=path))]
-
-
-def _status_of(rows: list[Row]) -> Status:
-    labels = {label for label, _ in rows}
-    return Status.DAMAGED if "mismatch" in labels else Status.UNUSABLE if "error" in labels else Status.INTACT
-
-
-def _describe_data(revision: int, keys: int, version: str) -> str:
-    return f"revision {revision}, {plural(keys, 'key')}" + (f", etcd {version}" if version else "")
 
 
 def _unreadable(location: Location, error: OSError) -> list[Row]:
     advice = error.advice if isinstance(error, StoreError) else "Run the command as the user who took the backup."
     return [("error", f"{location} cannot be read: {error.strerror}."), ("next", advice)]
-
-
-def _describe(problems: Sequence[Problem]) -> list[Row]:
-    label = "mismatch" if all(problem.code in _DAMAGE_CODES for problem in problems) else "error"
-    rows = [(label, f"{problem.host}: {problem.summary}" if problem.host else problem.summary) for problem in problems]
-    return [*rows, *(("next", problem.remedy) for problem in problems)]
 
 
 @dataclass
@@ -205,7 +148,7 @@ class Verifier:
         ]
         if inventory and self.snapshot:
             problems, result = try_restore(inventory, self.snapshot)
-            return [("restored", result), *rows] if result else [*_describe(problems), ("error", _NOT_RESTORED)]
+            return [("restored", result), *rows] if result else [*describe_problems(problems), ("error", _NOT_RESTORED)]
         return rows
 
     def find_faults(self) -> list[Row]:
@@ -217,7 +160,7 @@ class Verifier:
                 faults += self._plain_faults(name)
             except SnapshotError as error:  # A damaged header looks like a wrong key, so the hash decides.
                 self.obstacle = error.problem
-                return faults + (self._stored_faults(manifest.stored_name(name)) or _describe([error.problem]))
+                return faults + (self._stored_faults(manifest.stored_name(name)) or describe_problems([error.problem]))
         return faults
 
     def _stored_faults(self, name: str) -> list[Row]:
@@ -274,7 +217,7 @@ class Verifier:
 def _contents(backup: Backup) -> Iterator[Row]:
     manifest = backup.manifest
     yield "backup", f"{manifest.cluster}, taken from {manifest.host} at {manifest.taken_at:%Y-%m-%dT%H:%M:%SZ}"
-    yield "snapshot", _describe_data(manifest.revision, manifest.keys, manifest.etcd_version)
+    yield "snapshot", describe_data(manifest.revision, manifest.keys, manifest.etcd_version)
     for host in manifest.missing:
         yield "note", f"The configuration of {host} was not saved in this backup."
     if manifest.v2_error:

@@ -16,7 +16,7 @@ from requorum.hosts.procedures.backup import procedure
 from requorum.hosts.procedures.backup.control_plane import NOT_FOUND
 from requorum.hosts.procedures.restore.configuration import write_for_host
 from requorum.inventory.model import PlainHost
-from requorum.offline.backups.key_store import SnapshotStore
+from requorum.offline.backups import key_store
 from requorum.offline.backups.plain_copy import copy_from_backup
 from requorum.remote import UnreachableError
 from tests.encrypted_backups import new_key
@@ -59,7 +59,7 @@ def kubernetes(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
 
     monkeypatch.setattr(FakeRemote, "run", run_with_own_manifests)
     monkeypatch.setattr(procedure, "Remote", lambda host: FakeRemote(host.name, world.root, damages=False))
-    monkeypatch.setattr(SnapshotStore, "is_kubernetes", True)
+    monkeypatch.setattr(key_store, "KUBERNETES_PREFIXES", (b"",))  # Every key has this one.
 
 
 def install(world: World, host: str, provider: str = "aescbc", etcd_port: str = "2379") -> Path:
