@@ -15,7 +15,7 @@ from requorum.etcd.storage.auth_store import read_auth_store
 from requorum.etcd.storage.control_plane import has_kubernetes_write
 from requorum.etcd.storage.data_dir import inspect_data
 from requorum.etcd.storage.deletions import group_deletions
-from requorum.etcd.storage.detach import plan_detachment
+from requorum.etcd.storage.detach import plan_compaction, plan_detachment
 from requorum.etcd.storage.errors import DataError
 from requorum.etcd.storage.expected_state import predict
 from requorum.etcd.storage.key_digests import read_digests
@@ -78,7 +78,7 @@ def read_database(data: bytes) -> bool:
         image = FileImage(file)
         return _attempt(
             lambda: backend.serve_image(backend.read_record(seeds.revision(4)), image),
-            lambda: backend.serve_image(backend.locate_compaction_marks(), image),
+            lambda: backend.serve_image(plan_compaction(2), image),
             lambda: backend.serve_image(read_leases(), image),
             lambda: backend.serve_image(plan_detachment(), image),
             lambda: predict(image, pending, pending[-1].index, VERSION),

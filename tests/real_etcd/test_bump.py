@@ -207,8 +207,16 @@ def check_login(member: Member, auth: EtcdAuth | None) -> tuple[bool, list[str]]
     return is_enabled, [problem.code for problem in problems]
 
 
+def test_copy_that_was_never_compacted_needs_one_sandbox(etcds: list[Etcd], tmp_path: Path, monkeypatch) -> None:
+    starts, answer = [], bump.sandbox.answer
+    monkeypatch.setattr(bump.sandbox, "answer", lambda *arguments: starts.append(arguments) or answer(*arguments))
+    with Cluster.of(etcds[-1], tmp_path, 1) as cluster:
+        stop_and_stage(cluster.members[0], bump.Force(str(tmp_path / "no-backup/db"), False, False, False))
+    assert len(starts) == 1
+
+
 def test_copy_that_is_not_bumped_is_not_staged(etcds: list[Etcd], tmp_path: Path, monkeypatch) -> None:
-    monkeypatch.setattr(bump, "_write_marks", lambda *_: "true")
+    monkeypatch.setattr(bump.StageBump, "_plan_edit", lambda *_: "true")
     with Cluster.of(etcds[-1], tmp_path, 1) as cluster:
         with pytest.raises(ChangeFailedError, match=f"its revision is 1 instead of {BUMP + 1}"):
             stop_and_stage(cluster.members[0])

@@ -151,21 +151,6 @@ def read_records(revision: int, leaves: int = 2) -> Generator[list[Range], list[
     return records
 
 
-def locate_compaction_marks() -> Generator[list[Range], list[bytes], tuple[int, ...]]:
-    """Read the offsets of the two revisions that record the last compaction. The protocol is that of `read_db`.
-
-    The result is empty unless both exist. They are found through the tree, because freed pages contain old copies.
-    """
-    [head] = yield [(0, HEAD)]
-    reader, offsets = Reader(head), []
-    for name in COMPACTION_MARKS:
-        if (mark := (yield from reader.locate(b"meta", name))) is None:
-            return ()
-        revision_of(mark[1])  # raises unless the value has the layout of a revision
-        offsets.append(mark[0])
-    return tuple(offsets)
-
-
 def serve(reader: Generator[list[Range], list[bytes], Value], read: Callable[[list[Range]], list[bytes]]) -> Value:
     """Run a reader, such as `read_db`, with a function that reads ranges in order. Raises what either raises."""
     ranges = next(reader)

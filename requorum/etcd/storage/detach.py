@@ -62,12 +62,17 @@ def plan_emptying(name: bytes) -> Plan:
 
 
 def plan_bump(amount: int) -> Plan:
-    """Read the edits that record a compaction `amount` above the revision. etcd then starts at that revision.
+    """Read the edits of `plan_compaction` that raise the revision by `amount`."""
+    db = yield from read_db()
+    return (yield from plan_compaction(db.revision + amount))
+
+
+def plan_compaction(revision: int) -> Plan:
+    """Read the edits that record a compaction at a revision above the database's. etcd then starts at that revision.
 
     This is only for a database without WAL entries to apply. One that was never compacted lacks the keys of that record,
     so the bucket `meta` is rewritten.
     """
-    db = yield from read_db()
     [head] = yield [(0, HEAD)]
     reader = Reader(head)
     meta = reader.meta
@@ -76,7 +81,7 @@ def plan_bump(amount: int) -> Plan:
     if bucket is None or root_offset is None:
         raise DataError("expected the bucket meta, found none")
     contents = yield from reader.items({b"meta": bucket})
-    mark = (db.revision + amount).to_bytes(8, "big") + b"_" + bytes(8)
+    mark = revision.to_bytes(8, "big") + b"_" + bytes(8)
     values = {key: value for _, key, value in contents[b"meta"]} | dict.fromkeys(COMPACTION_MARKS, mark)
     number = bucket.root or meta.pages
     leaf = encode_leaf(number, [(0, key, values[key]) for key in sorted(values)])

@@ -2,7 +2,7 @@
 
 Invariant: the member's own files are only read. The copy counts as staged only after etcd has served it at the new revision.
 
-At its start, etcd raises its revision to that of the last compaction. So it is enough to overwrite the two values in which
+At its start, etcd raises its revision to that of the last compaction. So it is enough to write the two values in which
 the database records that compaction. The WAL's writes must be applied first, or they would get other revisions than
 their clients were told. See docs/design/revision-bump.md.
 """
@@ -17,7 +17,8 @@ from typing import ClassVar, cast
 from requorum.common.shell import assign, call, shell_script
 from requorum.etcd.api.client import PROBE
 from requorum.etcd.bump import DatabaseBump
-from requorum.etcd.storage.backend import Db, locate_compaction_marks, read_db
+from requorum.etcd.storage.backend import Db, read_db
+from requorum.etcd.storage.detach import plan_compaction
 from requorum.etcd.storage.errors import DataError
 from requorum.hosts.changes import sandbox
 from requorum.hosts.changes.base import ScriptChange, quote
@@ -142,22 +143,23 @@ class StageBump(ScriptChange):
         force = self.force
         flags = f"{_take_snapshot(force.commit, listing)} {_FORCE}" if force else _take_snapshot()
         try:
-            db, marks = self._read_copy(shell)
+            db = self._read_copy(shell)
             base = revision_of_backup(shell, force) or db.revision
-            is_ahead = force is not None and (force.has_unapplied_writes or base != db.revision)
-            if is_ahead or not marks:  # Otherwise one start of the sandbox is enough.
-                db, marks = self._prepare_copy(shell, db, base, flags)
+            # Unless the WAL has writes to apply first, one start of the sandbox is enough.
+            if force and (force.has_unapplied_writes or base != db.revision):
+                db = self._apply_wal(shell, db, call("describe_writes", base, force.hashes), flags)
                 flags = _take_snapshot()
+            revision = max(db.revision, record.revision) + record.bump
+            edit = self._plan_edit(shell, revision)
         except DataError as error:
             raise sandbox.failure(f"The copy of the database cannot be bumped: {error}.") from None
-        revision = max(db.revision, record.revision) + record.bump
         query = call("verify_bumped_revision", revision) + " || return 1"
         if needs_test_key(self.version, db.size):
             query += f"\n{_WRITE_TEST_KEY}"
             self.test_keys.add(_TEST_KEY)
         parts = [
             call("require_saved_revision", db.revision) + " || return 1",
-            _write_marks(marks, revision),
+            edit,
             self._query_copy(db, query, flags),
             _complete_report(force, base, db.revision, revision) if force else "",
             self._finish(),
@@ -180,24 +182,30 @@ class StageBump(ScriptChange):
         script = self._in_sandbox("require_single_voter", _FORCE) + "\n" + call("finish_staging", self.user)
         self._run(shell, "force a new cluster on the copy", script)
 
-    def _prepare_copy(self, shell: Shell, db: Db, base: int, flags: str) -> tuple[Db, tuple[int, ...]]:
-        """Let etcd apply the copy's WAL and record a compaction, and read the copy again. Raises DataError."""
-        query = call("describe_writes_and_compact", base, self.force.hashes) if self.force else "record_compaction"
+    def _apply_wal(self, shell: Shell, db: Db, query: str, flags: str) -> Db:
+        """Let etcd apply the copy's WAL, report the answer to a query, and read the copy again. Raises DataError."""
         script = f'{self._query_copy(db, query, flags)}\ncp "$scratch/answer" "$part/report"'
-        self._run(shell, "apply the WAL to the copy, and record a compaction", script)
-        result, marks = self._read_copy(shell)
-        if not marks:
-            raise DataError("etcd has recorded no compaction in it")
-        if result.revision < db.revision or (result.revision > db.revision and not self.force):
+        self._run(shell, "apply the WAL to the copy", script)
+        result = self._read_copy(shell)
+        if result.revision < db.revision:
             raise DataError(f"its revision went from {db.revision} to {result.revision} in the sandbox")
-        return result, marks
+        return result
 
     def _path(self, stage: Stage) -> str:
         return f"{self.staging}.{stage.value}"
 
-    def _read_copy(self, shell: Shell) -> tuple[Db, tuple[int, ...]]:
-        remote, snap = cast(Remote, shell), f"{self._path(Stage.PARTIAL)}/member/snap"
-        return read_database(remote, snap, read_db()), read_database(remote, snap, locate_compaction_marks())
+    def _read_copy(self, shell: Shell) -> Db:
+        return read_database(cast(Remote, shell), f"{self._path(Stage.PARTIAL)}/member/snap", read_db())
+
+    def _plan_edit(self, shell: Shell, revision: int) -> str:
+        """Return shell code that records a compaction at this revision in the copy. Raises DataError."""
+        snap = f"{self._path(Stage.PARTIAL)}/member/snap"
+        lines = []
+        for offset, data in read_database(cast(Remote, shell), snap, plan_compaction(revision)):
+            lines.append(
+                f"printf %s {base64.b64encode(data).decode()} | base64 -d | edit_bump_copy {offset} || return 1"
+            )
+        return "\n".join(lines)
 
     def _run(self, shell: Shell, title: str, body: str) -> str:
         """Run one part of the change, and return its output."""
@@ -253,8 +261,3 @@ def revision_of_backup(shell: Shell, force: Force | None) -> int:
 def _complete_report(force: Force, base: int, saved: int, bumped: int) -> str:
     lines = (f"backup {force.backup}", f"base {base}", f"saved {saved}", f"bumped {bumped}")
     return call("add_to_bump_report", *lines) + " || return 1"
-
-
-def _write_marks(offsets: tuple[int, ...], revision: int) -> str:
-    value = base64.b64encode(revision.to_bytes(8, "big")).decode()
-    return call("write_compaction_marks", value, *offsets) + f" || return 1  # revision {revision}"

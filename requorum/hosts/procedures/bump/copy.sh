@@ -62,13 +62,8 @@ require_saved_revision() {
     return 1
 }
 
-# Write a revision, given as eight bytes in base64, at each offset in the remaining arguments.
-write_compaction_marks() {
-    local encoded=$1 offset
-    shift
-    for offset; do
-        printf '%s' "$encoded" | base64 -d |
-            dd of="$part/member/snap/db" seek="$offset" oflag=seek_bytes conv=notrunc status=none ||
-            return 1
-    done
+# Write the standard input over the copy's database, from this offset on.
+edit_bump_copy() {
+    local offset=$1
+    dd of="$part/member/snap/db" seek="$offset" oflag=seek_bytes conv=notrunc,nocreat status=none
 }

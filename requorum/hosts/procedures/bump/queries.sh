@@ -23,16 +23,6 @@ is_refused_as_compacted() {
     grep -q 'has been compacted' refusal
 }
 
-# Make etcd record a compaction, which the bump overwrites. Revision 1 has no history to lose.
-record_compaction() {
-    # Without --physical, etcd would answer before it has recorded the end of the compaction.
-    request compact --physical 1 2> refusal && return 0
-    # The record of an earlier compaction will do.
-    is_refused_as_compacted && return 0
-    cat refusal >&2
-    return 1
-}
-
 # Print "written KEY", with the key in base64, for each write after a revision.
 list_keys_written_after() {
     local base=$1 watch_pid
@@ -54,26 +44,19 @@ list_keys_written_after() {
     kill "$watch_pid"
 }
 
-# Record a compaction, and print the lines of a `ForcedCopy` about the writes after a revision.
-describe_writes_and_compact() {
+# Print the lines of a `ForcedCopy` about the writes after a revision.
+describe_writes() {
     local base=$1 wants_hashes=$2
     echo "served $revision"
     # If the WAL has added nothing to the backup's database, there is nothing to describe.
-    if [ "$revision" -le "$base" ]; then
-        record_compaction
-        return
-    fi
+    [ "$revision" -gt "$base" ] || return 0
     list_keys_written_after "$base" || return 1
+    [ -n "$wants_hashes" ] || return 0
     # Either hash may fail, because the keys are then listed instead.
-    if [ -n "$wants_hashes" ]; then
-        echo "base_hash $(request endpoint hashkv --rev="$base")"
-    fi
-    record_compaction || return 1
-    if [ -n "$wants_hashes" ]; then
-        # After this compaction, the hash is that of the current keys alone.
-        request compact "$revision" > /dev/null
-        echo "hash $(request endpoint hashkv)"
-    fi
+    echo "base_hash $(request endpoint hashkv --rev="$base")"
+    # After this compaction, the hash is that of the current keys alone.
+    request compact "$revision" > /dev/null
+    echo "hash $(request endpoint hashkv)"
 }
 
 # Succeed once etcd serves the bumped revision and no older one, and has saved a Raft snapshot.

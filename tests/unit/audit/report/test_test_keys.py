@@ -102,7 +102,8 @@ def test_a_statefulset_records_its_write(run):
 @pytest.mark.parametrize("size", [SMALL_BYTES, SMALL_BYTES + 1])
 def test_a_bump_records_its_key_only_if_it_sends_one(run, monkeypatch, size):
     database, sent = SimpleNamespace(revision=7, size=size, auth_enabled=False), []
-    monkeypatch.setattr(StageBump, "_read_copy", lambda self, shell: (database, (4096,)))
+    monkeypatch.setattr(StageBump, "_read_copy", lambda self, shell: database)
+    monkeypatch.setattr(StageBump, "_plan_edit", lambda self, shell, revision: "true")
 
     def answer(command, seconds, change):
         sent.append(command)
