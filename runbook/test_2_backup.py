@@ -30,6 +30,7 @@ from requorum.internal import (
     marker_history,
     newest_revision,
     provide_tools,
+    read_ahead,
     read_revision,
     role,
     save_log,
@@ -71,8 +72,9 @@ def test_back_up_configuration(host: Host, cluster: Cluster) -> None:
         save_log(executor, host.facts, cluster, "before")
     with postcondition("the copy is intact and belongs to this member"):
         # Do not compare with the current files: a resumed recovery has edited them since the copy was made.
+        check_owner = read_ahead(lambda: check_copy_owner(host, backup))
         require(check_copy_intact(host, backup))
-        require(check_copy_owner(host, backup))
+        require(check_owner())
         record_backup(backup, cluster.backup.fetched_copy(host.name, "config"), "the configuration as surveyed")
 
 

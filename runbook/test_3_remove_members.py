@@ -30,7 +30,7 @@ def test_fence(host: Host, cluster: Cluster) -> None:
         if cluster.diagnosis.verdict is Verdict.LOST and host.facts.has_data:
             require(check_quorum_still_lost(cluster))
     with action("fence the host and stop etcd") as executor:
-        executor.apply_concurrently(fence_changes(host, cluster))
+        executor.apply_concurrently(fence_changes(host, cluster), together=True)
     with postcondition("etcd is stopped, its ports are closed, and the fence is active"):
         wait_until(host.etcd.is_fenced, timeout=30)
     with postcondition("the fence is on disk, so it outlasts a reboot"):

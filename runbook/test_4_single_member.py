@@ -36,6 +36,7 @@ from requorum.internal import (
     liveness_probe,
     not_compared_note,
     note_if_tested_without_image,
+    read_ahead,
     verify_survivor_serves,
 )
 
@@ -45,10 +46,11 @@ UNACKNOWLEDGED = "They may include writes that timed out for the client, or that
 @step(40, "Stop etcd on the survivor", on=Role.SURVIVOR, when=LOST)
 def test_stop_survivor(host: Host, cluster: Cluster) -> None:
     """Every fence is verified first. Otherwise emptied peers would bootstrap a new cluster under the old IDs."""
+    diagnose_again = read_ahead(lambda: forced_start.diagnose_again(cluster))
     with precondition("every other reachable host is fenced", after=30):
         assert cluster.unfenced() == []
     with precondition("quorum is still lost, and the survivor is still the best choice"):
-        diagnosis = forced_start.diagnose_again(cluster)
+        diagnosis = diagnose_again()
         require(check_verdict(diagnosis, Verdict.LOST, survivor=host.name))
     with precondition("no host has come back since the survey", otherwise="Rerun. The new run fences that host first."):
         assert diagnosis.others == cluster.diagnosis.others
@@ -70,12 +72,13 @@ def test_stop_survivor(host: Host, cluster: Cluster) -> None:
 @step(41, "Commit the survivor's WAL", on=Role.SURVIVOR, when=LOST)
 def test_commit_wal(host: Host, cluster: Cluster) -> None:
     """A forced start discards WAL entries above the saved commit index. That index lags behind acknowledged writes."""
+    read_data = read_ahead(lambda: host.etcd.data)
     with precondition("etcd is stopped on the survivor", after=40, otherwise=host.etcd.unexpected_start_advice):
         assert host.etcd.processes == ()
     keep_tail = cluster.keeps_tail
     expected = None  # The keys after the commit. It stays None if there is nothing to commit.
     with precondition("no leader has extended the survivor's WAL since the survey"):
-        data = host.etcd.data
+        data = read_data()
         require(check_wal_unchanged(host.facts.data, data, host.name))
     with precondition(
         "the survivor's resulting data can be predicted from its WAL", after=40, otherwise=commit_wal_advice()
@@ -87,7 +90,8 @@ def test_commit_wal(host: Host, cluster: Cluster) -> None:
         "commit the WAL, after testing the result on a copy in a sandbox etcd",
         otherwise=f"{commit_wal_advice()}\n{host.etcd.unexpected_start_advice}",
     ) as executor:
-        executor.apply(operations.etcd.commit_wal(host.facts, data, cluster.backup, whole=keep_tail, proof=expected))
+        changes = operations.etcd.commit_wal(host.facts, data, cluster.backup, whole=keep_tail, proof=expected)
+        executor.apply_together(changes)
     with postcondition("the WAL is intact, and every entry that must be kept is committed"):
         result = host.etcd.data if executor.began else data
         assert not result.error, result.error
@@ -104,12 +108,14 @@ def test_commit_wal(host: Host, cluster: Cluster) -> None:
 @step(42, "Force a new cluster on the survivor", on=Role.SURVIVOR, when=LOST, destructive=True)
 def test_force_new_cluster(host: Host, cluster: Cluster) -> None:
     """With --force-new-cluster etcd keeps its data and drops the other members. This is the point of no return."""
+    read_unfenced = read_ahead(cluster.unfenced)
+    check_survivor_data = read_ahead(cluster.check_survivor_data)
     with precondition("etcd is stopped on the survivor", after=40, otherwise=host.etcd.unexpected_start_advice):
         assert host.etcd.processes == ()
     with precondition("every other reachable host is fenced", after=30):
-        assert cluster.unfenced() == []
+        assert read_unfenced() == []
     with precondition("the forced start would lose nothing that is in the survivor's database", after=40):
-        require(cluster.check_survivor_data())
+        require(check_survivor_data())
     with precondition("no unreachable host has come back"):
         require(check_none_returned(cluster))
     with precondition("no fenced host has regained its data"):

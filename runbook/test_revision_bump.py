@@ -39,7 +39,7 @@ def test_force_and_bump_copy(host: Host, cluster: Cluster) -> None:
     with action(
         "force a new cluster on a copy in a sandbox etcd, and raise its revision", otherwise=bump.advice
     ) as executor:
-        executor.apply(operations.fence.fence_host(host.facts))
+        executor.apply_together(operations.fence.fence_host(host.facts))
         if not host.facts.advisor.edits_settings:  # An earlier run may have staged a copy without a bump.
             executor.apply(operations.bump.discard_unused(host.facts))
         try:

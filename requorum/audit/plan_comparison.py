@@ -27,7 +27,7 @@ FRESH_SNAPSHOT = "test_fresh_snapshot["
 DIFFERENT, FAILED, UNKNOWN = "done differently", "failed", "outcome unknown"
 NOT_DONE, NOT_PLANNED = "not done", "not planned"
 
-_RESULTS = {"done": AS_PLANNED, "held": ALREADY_APPLIED, "failed": FAILED, "unknown": UNKNOWN}
+_RESULTS = {"done": AS_PLANNED, "held": ALREADY_APPLIED, "failed": FAILED, "unknown": UNKNOWN, "skipped": NOT_DONE}
 _PROMOTION = "etcdctl member promote "
 """This change may have to run on the leader, which a plan cannot know."""
 _SITE_ACTION = "site action: "

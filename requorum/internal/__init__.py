@@ -122,6 +122,7 @@ from requorum.internal._serving import verify_member_serves, verify_survivor_ser
 from requorum.plugin.site.skipping import SiteProblems
 from requorum.plugin.steps.checks import verify_settings, verify_size, verify_speed
 from requorum.plugin.steps.step import skip_comparison
+from requorum.plugin.steps.waiting import read_ahead
 from requorum.remote.probes.volatile import check_lasting, describe_volatile
 from requorum.run.causes import Repairable
 from requorum.run.performance.defragmentation import Defragmentation, take_turns

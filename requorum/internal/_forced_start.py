@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import replace
+from functools import partial
 
 from requorum.etcd.storage.data_dir import DataDir
 from requorum.etcd.storage.replayed import ExpectedState
@@ -15,7 +16,7 @@ from requorum.hosts.procedures.manual_force import ManualForceRepair
 from requorum.hosts.recovery.fixtures.cluster import Cluster
 from requorum.hosts.recovery.host import Host
 from requorum.hosts.recovery.joins.join import is_restarted_later
-from requorum.hosts.recovery.joins.stale_members import begin_probe
+from requorum.hosts.recovery.joins.stale_members import begin_probe, is_still_empty
 from requorum.hosts.recovery.roles import Role
 from requorum.internal import operations
 from requorum.plugin.steps.step import action, note, note_each, postcondition
@@ -31,9 +32,15 @@ def begin_bumped_copy(host: Host, cluster: Cluster) -> None:
 
 
 def diagnose_again(cluster: Cluster) -> HostDiagnosis:
-    """Survey and diagnose again. Unreachable hosts are probed meanwhile, and during the stop of etcd that follows."""
+    """Survey and diagnose again after the fences.
+
+    Unreachable hosts are probed meanwhile, and during the stop of etcd that follows.
+    """
     begin_probe(cluster)
-    diagnosis = cluster.diagnose_again()
+    if cluster.run.changes:
+        diagnosis = cluster.diagnose_again(is_unchanged=partial(is_still_empty, cluster))
+    else:  # No host has been fenced.
+        diagnosis = cluster.diagnose_again()
     begin_probe(cluster)
     return diagnosis
 
@@ -49,7 +56,8 @@ def start_with_flag(executor: Executor, host: Host, cluster: Cluster) -> None:
     note_each([host.facts.advisor.forced_start_note])
     facts = host.etcd.read_facts("unit", "conf")  # A forced start may copy a file that was edited since the survey.
     leads_joins = host.name in cluster.run.hosts(Role.RESTARTED_LAST)
-    executor.apply(operations.etcd.force_new_cluster(facts, seconds_to_load(host.facts), leads_joins=leads_joins))
+    changes = operations.etcd.force_new_cluster(facts, seconds_to_load(host.facts), leads_joins=leads_joins)
+    executor.apply_together(changes)
     save_log(executor, facts, cluster, "forced-start")
 
 
@@ -72,9 +80,9 @@ def _start_on_bumped_copy(host: Host, cluster: Cluster) -> None:
     """Move the data aside, and start etcd on the copy that was forced and bumped."""
     bump = BumpCheck(cluster)
     with action("replace the data with the forced and bumped copy, and start etcd") as executor:
-        executor.apply(operations.marker.write_force_marker(host.facts, cluster.marker))
-        executor.apply(operations.bump.swap(host.facts, cluster.recovery))
-        executor.apply(operations.bump.start(host.facts))
+        marker = operations.marker.write_force_marker(host.facts, cluster.marker)
+        swap = operations.bump.swap(host.facts, cluster.recovery)
+        executor.apply_together([*marker, *swap, *operations.bump.start(host.facts)])
     with postcondition("the survivor has its cluster ID, and a revision that is higher by the bump"):
         status = host.etcd.status
         require_result(bump.record.cluster_id, status.cluster_id, 0)
@@ -94,7 +102,7 @@ def force_copy_again(cluster: Cluster) -> list[Change]:
 def remove_flag(executor: Executor, host: Host, cluster: Cluster) -> HostFacts | None:
     """Make the next start a normal one, and restart etcd. If a later step does that, return the facts without the process."""
     settling = operations.bump.settle(host.facts)  # A revision bump may have been interrupted.
-    executor.apply([*settling, *operations.etcd.leave_running_without_force(host.facts)])
+    executor.apply_together([*settling, *operations.etcd.leave_running_without_force(host.facts)])
     current = host.etcd.read_facts("unit", "process")
     if is_restarted_later(cluster, current):
         return replace(current, processes=())

@@ -129,7 +129,7 @@ def describe_step_changes(journal: Journal, step: str) -> str:
         return "\n  ".join(
             ["It is unknown whether this was applied:", *(title_of(change.shown) for change in log.unresolved)]
         )
-    if applied := sum(change.result not in ("held", "unknown") for change in log.changes):
+    if applied := sum(change.result not in ("held", "unknown", "skipped") for change in log.changes):
         return f"This step had applied {plural(applied, 'change')}. None was left half done."
     began = any(isinstance(record, StepBegan) for record in records)
     return "This step had changed nothing." if began else "This step had not started and changed nothing."

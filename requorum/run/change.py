@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import hashlib
 from abc import ABC, abstractmethod
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
-from typing import Any, Generic, Protocol
+from typing import Any, ClassVar, Generic, Protocol
 
 from typing_extensions import TypeVar
 
@@ -35,6 +36,8 @@ class Change(ABC, Generic[Access]):
     """One idempotent change on one host. `Access` is the kind of connection that `do` needs."""
 
     host: str
+    can_share_command: ClassVar[bool] = False
+    """It is quick as a rule, and `do_with` does all that `do` would."""
 
     @property
     def identity(self) -> str:
@@ -80,3 +83,7 @@ class Change(ABC, Generic[Access]):
 
         Raises ChangeFailedError if it does not take effect, and any error of the connection.
         """
+
+    def do_with(self, shell: Access, later: Sequence[Any]) -> Iterator[bool]:
+        """Apply this change and then the later ones in one command. Yield or raise for each as `do` would."""
+        raise NotImplementedError

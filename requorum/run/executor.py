@@ -6,23 +6,23 @@ For each change it journals the intent, applies the change, and journals the out
 from __future__ import annotations
 
 import os
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from concurrent.futures import wait
+from contextlib import contextmanager
 from contextvars import copy_context
 from dataclasses import dataclass
+from itertools import groupby
 from pathlib import Path
-from typing import TypeVar
 
 from requorum.audit.journal.file import Journal, JournalError
 from requorum.audit.journal.records import ChangeEnded, ChangeIntended, ChangeResult, ProbeWritten
 from requorum.common.fetched import FETCHED
 from requorum.common.threads import start_daemon
 from requorum.remote import ConnectionLostError, LocalRunner, Remote, RemoteError, Result
+from requorum.remote.errors import DeadlineError
 from requorum.remote.recording import recorded_command
 from requorum.remote.testinfra import run_for_step
 from requorum.run.change import Change, ChangeFailedError, Shell, describe_failure
-
-_Reply = TypeVar("_Reply")
 
 
 @dataclass(frozen=True)
@@ -71,6 +71,14 @@ class Model:
         """Simulate a change."""
 
 
+def _send(shell: Shell, first: Change, later: Sequence[Change]) -> Iterator[bool]:
+    """Apply the changes with one call, and yield for each whether it was needed."""
+    if later:
+        yield from first.do_with(shell, later)
+    else:
+        yield first.do(shell)
+
+
 class Executor:
     """Apply and journal the changes of one step. Under `--plan`, simulate them.
 
@@ -109,27 +117,39 @@ class Executor:
             JournalError: The intent could not be journaled. The change was not started.
         """
         for change in changes:
-            self._require_open(change)
             if self._model is not None:
+                self._require_open(change)
                 self._model.apply(change)
                 self._record_outcome(change, "planned")
             else:
                 self._execute(change)
 
-    def apply_concurrently(self, changes: Iterable[Change]) -> None:
-        """Apply the changes on all their hosts at once, and in order on each host.
+    def apply_together(self, changes: Iterable[Change]) -> None:
+        """Like `apply`, but send a host's consecutive changes as one command where they allow that.
+
+        All their intents are journaled first, and a killed run does not stop the host between them.
+        """
+        for (_, is_shared), group in groupby(changes, key=lambda change: (change.host, change.can_share_command)):
+            if is_shared and self._model is None:
+                self._execute(*group)
+            else:
+                self.apply(group)
+
+    def apply_concurrently(self, changes: Iterable[Change], *, together: bool = False) -> None:
+        """Apply the changes on all their hosts at once, and in order on each host. For `together`, see `apply_together`.
 
         A host stops at its first failure while the others finish. Then this raises as `apply` does, for the first host
         that failed. If it is interrupted, no further change starts.
         """
+        apply = self.apply_together if together else self.apply
         by_host: dict[str, list[Change]] = {}
         for change in changes:
             by_host.setdefault(change.host, []).append(change)
         if self._model is not None or len(by_host) < 2:
-            self.apply(change for own in by_host.values() for change in own)
+            apply(change for own in by_host.values() for change in own)
             return
         try:
-            results = [start_daemon(copy_context().run, self.apply, own) for own in by_host.values()]
+            results = [start_daemon(copy_context().run, apply, own) for own in by_host.values()]
             wait(results)
         except BaseException:
             self.close()
@@ -159,7 +179,9 @@ class Executor:
         if self._model is not None:
             self._record_outcome(change, "planned")
             return Result(command, 0, "", "", 0)
-        result = self._send(change, change.send)
+        self._record_intents([change])
+        with self._stopping_at(change):
+            result = change.send(self._shells[host_name])
         if result.exit == 0:
             self._record_result(change, "done")
         else:
@@ -191,27 +213,39 @@ class Executor:
             )
         )
 
-    def _execute(self, change: Change) -> None:
-        was_needed = self._send(change, change.do)
-        self._record_result(change, "done" if was_needed else "held")
-        for key in change.keys_tested_in_copy:
-            self._journal.add(ProbeWritten(self._step, change.host, key, "done", is_in_copy=True))
+    def _execute(self, first: Change, *later: Change) -> None:
+        """Apply changes of one host. If there are several, they share a command."""
+        changes = (first, *later)
+        self._record_intents(changes)
+        results = _send(self._shells[first.host], first, later)
+        for position, change in enumerate(changes):
+            with self._stopping_at(change, changes[position + 1 :]):
+                was_needed = next(results)
+            self._record_result(change, "done" if was_needed else "held")
+            for key in change.keys_tested_in_copy:
+                self._journal.add(ProbeWritten(self._step, change.host, key, "done", is_in_copy=True))
 
-    def _send(self, change: Change, send: Callable[[Shell], _Reply]) -> _Reply:
-        """Journal the intent and send the change. If there is no usable reply, journal that and stop."""
+    def _record_intents(self, changes: Sequence[Change]) -> None:
+        self._require_open(changes[0])
         if not self._has_controller():
             raise OrphanedError(f"Process {os.getpid()} has lost its controller. It makes no further changes.")
-        self._journal.add(
-            ChangeIntended(self._step, change.host, change.identity, self._describe(change), change.longest_seconds)
-        )
+        for change in changes:
+            self._journal.add(
+                ChangeIntended(self._step, change.host, change.identity, self._describe(change), change.longest_seconds)
+            )
         self.began = True
+
+    @contextmanager
+    def _stopping_at(self, change: Change, later: Sequence[Change] = ()) -> Iterator[None]:
+        """If the block gets no usable reply, journal that for the change and the later ones of its command, and stop."""
         try:
-            return send(self._shells[change.host])
-        except ConnectionLostError as error:
-            self._record_outcome(change, "unknown", str(error))
-            raise ChangeStoppedError(change, str(error)) from error
+            yield
         except (ChangeFailedError, RemoteError) as error:
-            self._record_outcome(change, "failed", str(error))
+            # A deadline does not show which of several changes has hung.
+            is_unknown = isinstance(error, ConnectionLostError) or (isinstance(error, DeadlineError) and bool(later))
+            self._record_outcome(change, "unknown" if is_unknown else "failed", str(error))
+            for unfinished in later:
+                self._record_outcome(unfinished, "unknown" if is_unknown else "skipped")
             raise ChangeStoppedError(change, str(error)) from error
 
     def _record_result(self, change: Change, result: ChangeResult, detail: str = "") -> None:

@@ -13,7 +13,7 @@ from requorum.common.rescued import Rescued
 
 Phase = Literal["precondition", "action", "postcondition"]
 StepOutcome = Literal["passed", "failed", "blocked", "interrupted", "deferred", "skipped"]
-ChangeResult = Literal["held", "done", "failed", "unknown", "planned"]
+ChangeResult = Literal["held", "done", "failed", "unknown", "skipped", "planned"]
 NoteTopic = Literal["", "writable", "rolled-back", "rollback-failed", "assumption", "manual-task", "postponed"]
 TaskCause = Literal["", "lost-writes", "reused-revisions"]
 Mode = Literal["recovery", "abort", "preconditions", "plan", "checks", "trial", "restore-test"]
@@ -577,7 +577,7 @@ class ChangeEnded:
     change: str
     shown: str
     result: ChangeResult
-    """"held" means that the change was already applied and nothing was done."""
+    """"held" means that it was already applied. "skipped" means that an earlier change in its command has failed."""
     detail: str
     writes: str = ""
     """The path of the file that the change writes, if it is of that kind."""

@@ -133,7 +133,8 @@ class _Writer:
         return item
 
     def change(self, change: ChangeReport) -> TestStepResult:
-        status = {"failed": Status.FAILED, "unknown": Status.BROKEN}.get(change.result, Status.PASSED)
+        statuses = {"failed": Status.FAILED, "unknown": Status.BROKEN, "skipped": Status.SKIPPED}
+        status = statuses.get(change.result, Status.PASSED)
         item = _item(
             f"{clock(change.began)} UTC  {change.title}: {change.result}",
             status,

@@ -46,7 +46,7 @@ def describe_run(directory: Path) -> dict[str, object]:
                 "result": change.result,
             }
             for change in report.changes
-            if change.result != "held"
+            if change.result not in ("held", "skipped")
         ],
     }
 

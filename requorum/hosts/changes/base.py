@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import shlex
 from abc import abstractmethod
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 
 from requorum.common.parsing.backup_names import BACKUP_STEM
@@ -57,6 +58,7 @@ copy_into_place {source} "$new" {to} || {{ rm -f "$new"; return 1; }}"""
 
 _ALREADY_APPLIED = "requorum: already applied"
 _DONE = "requorum: done"
+_NEXT = "requorum: next change"
 
 
 @dataclass(frozen=True)
@@ -101,12 +103,29 @@ class ScriptChange(Change[Shell]):
     def do(self, shell: Shell) -> bool:
         return self._run_script(shell, is_exclusive=True)
 
+    def do_with(self, shell: Shell, later: Sequence[ScriptChange]) -> Iterator[bool]:
+        """Run the scripts in one command, each in a subshell. The first that fails ends the command."""
+        changes = (self, *later)
+        parts = [f"(\n{change.script().replace(CTL, '', 1)}) || exit\n" for change in changes]
+        separator = f"echo '{_NEXT}'; echo '{_NEXT}' >&2\n"
+        script = f"#: {len(changes)} changes, each only after the one before it\n{CTL}\n{separator.join(parts)}"
+        seconds = sum(change.script_seconds for change in changes)
+        result = shell.run(filtered(script, recorded_errors), seconds=seconds, change=True)
+        *outputs, last_output = result.stdout.split(f"{_NEXT}\n")
+        for change, output in zip(changes, outputs, strict=False):
+            yield change._read_reply(0, output, "")
+        yield changes[len(outputs)]._read_reply(result.exit, last_output, result.stderr.rpartition(f"{_NEXT}\n")[2])
+
     def _run_script(self, shell: Shell, *, is_exclusive: bool) -> bool:
         result = shell.run(filtered(self.script(), recorded_errors), seconds=self.script_seconds, change=is_exclusive)
-        last = result.stdout.strip().rpartition("\n")[2]
-        if result.exit != 0 or last not in (_ALREADY_APPLIED, _DONE):
-            output = readable_log(recorded_errors(result.stderr or result.stdout))
-            raise self._make_error(result.exit, output.strip()[-2000:])
+        return self._read_reply(result.exit, result.stdout, result.stderr)
+
+    def _read_reply(self, exit_code: int, stdout: str, stderr: str) -> bool:
+        """Return whether the script had to act. Raises ChangeFailedError if it has failed."""
+        last = stdout.strip().rpartition("\n")[2]
+        if exit_code != 0 or last not in (_ALREADY_APPLIED, _DONE):
+            output = readable_log(recorded_errors(stderr or stdout))
+            raise self._make_error(exit_code, output.strip()[-2000:])
         return last == _DONE
 
     def _make_error(self, exit_code: int, output: str) -> ChangeFailedError:

@@ -106,6 +106,7 @@ class MoveAside(ScriptChange):
     """Fail if `data_dir` does not exist."""
     names: tuple[str, ...] = field(default=(), repr=False)
     """The entries to move. Without any, all are moved, as is right for a WAL directory."""
+    can_share_command = True
 
     def describe(self) -> str:
         if self.names:

@@ -62,6 +62,7 @@ class WriteFile(ClientChange):
     """
 
     _BESIDE: ClassVar[str] = '"$path"'
+    can_share_command = True
 
     @property
     def writes(self) -> str:
@@ -119,6 +120,7 @@ class RemoveFile(ClientChange):
     """Remove one of Requorum's own files."""
 
     path: str
+    can_share_command = True
 
     @property
     def removes(self) -> str:
@@ -204,6 +206,7 @@ class AssembleFile(ScriptChange):
     """The user who reads the file. If there is no such user, it is the owner of `reader_of`."""
     reader_of: str = ""
     """If given, the new file's directory is closed to all but root and the reader."""
+    can_share_command = True
 
     @classmethod
     def of(

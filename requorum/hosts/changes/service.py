@@ -136,6 +136,7 @@ class ReloadUnits(ScriptChange):
 
     drop_in: str
     present: bool
+    can_share_command = True
 
     def describe(self) -> str:
         return "systemctl daemon-reload"
@@ -171,6 +172,7 @@ class StopEtcd(ScriptChange):
     container: str = ""
     """The container to kill, if etcd runs in one."""
     engine: str = field(default="docker", repr=False)
+    can_share_command = True
 
     def describe(self) -> str:
         return f"systemctl stop {self.unit} (SIGKILL if it has not exited after {self.patience:g} s)"

@@ -79,6 +79,7 @@ class CommitWal(ScriptChange):
     append: Append
     aside: str
     """The directory in which the original is saved, named SEGMENT.LENGTH after the length of its records."""
+    can_share_command = True
 
     def describe(self) -> str:
         append = self.append

@@ -187,15 +187,22 @@ class Surveyor:
         return self._readers.pending()
 
     def all(
-        self, known: Mapping[str, HostFacts | UnreachableHost] | None = None
+        self,
+        known: Mapping[str, HostFacts | UnreachableHost] | None = None,
+        is_unchanged: Callable[[HostFacts], bool] = lambda _: False,
     ) -> dict[str, HostFacts | UnreachableHost]:
-        """Survey every host. For a host in `known`, read only what can have changed.
+        """Survey every host. For a host in `known`, read only what can have changed, and nothing if it `is_unchanged`.
 
         If a member does not serve a linearizable read, its data is read from disk. Markers of finished recoveries are
         left out.
         """
         before, each = known or {}, self._readers.each
-        survey = self._each_host(lambda name: self._facts_and_data(name, before.get(name)))
+
+        def read(name: str) -> HostFacts | UnreachableHost:
+            facts = before.get(name)
+            return facts if isinstance(facts, HostFacts) and is_unchanged(facts) else self._facts_and_data(name, facts)
+
+        survey = self._each_host(read)
         survey |= self._after_settling(survey)
         reached = {name: facts for name, facts in survey.items() if isinstance(facts, HostFacts)}
         unhealthy = [name for name, facts in reached.items() if _is_unhealthy_member(facts)]

@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterable
+from concurrent.futures import Future, wait
 from contextlib import ExitStack, suppress
 from dataclasses import dataclass, field, replace
 from io import StringIO
 from pathlib import Path, PurePosixPath
 from types import TracebackType
-from typing import NoReturn, TypeVar, cast
+from typing import Any, NoReturn, TypeVar, cast
 
 import pytest
 
@@ -159,6 +160,8 @@ class StepContext:
     printed: dict[str, StringIO] = field(default_factory=dict)
     """What the step has printed, by stream."""
     rollback: Rollback | None = None
+    reads: list[Future[Any]] = field(default_factory=list)
+    """What `read_ahead` has begun."""
     is_site: bool = False
     """The step is site code."""
     is_read_only: bool = False
@@ -342,6 +345,7 @@ class _Phase:
             self._end("passed" if error is None else "interrupted")
             return
         run = current_step().run
+        wait(current_step().reads)  # Their commands belong to this step's record.
         failure = self._failure(error, effect)
         if run.mode != "plan" and not isinstance(error, JournalError):
             failure = cluster_of(run).explain(failure, with_log=True)

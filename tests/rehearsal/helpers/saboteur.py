@@ -102,6 +102,8 @@ def pytest_configure(config: pytest.Config) -> None:
         return execute(session, *arguments, stdout=sink, **options)
 
     BackgroundFetch.start = lambda self: None  # its commands would belong to no point; step 78 fetches instead
+    # A fault can hit between two changes of one command. Only separate commands let a test choose that moment.
+    Executor.apply_together = Executor.apply
     Executor._execute = flagged
     Remote._attempt = sabotaged
     sending.execute = executed

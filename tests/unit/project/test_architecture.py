@@ -81,7 +81,7 @@ def test_the_library_never_asserts() -> None:
 
 def is_applying_change(node: ast.AST) -> bool:
     """A change may extend its base class's `do`, which only the executor can have called."""
-    return isinstance(node, ast.Attribute) and node.attr == "do" and ast.unparse(node.value) != "super()"
+    return isinstance(node, ast.Attribute) and node.attr in ("do", "do_with") and ast.unparse(node.value) != "super()"
 
 
 def test_only_the_executor_applies_changes() -> None:

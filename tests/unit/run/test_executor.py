@@ -6,16 +6,19 @@ import threading
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import cast
+from unittest.mock import Mock
 
 import pytest
 
 from requorum.audit.journal.file import Journal, JournalError
 from requorum.audit.journal.records import ChangeEnded, ChangeIntended
+from requorum.hosts.changes.base import ScriptChange
 from requorum.hosts.changes.fetch import FetchTree
 from requorum.hosts.changes.files import RemoveFile, WriteFile
 from requorum.hosts.changes.model import HostModel
 from requorum.hosts.facts import marker as marks
-from requorum.remote import ConnectionLostError, Remote
+from requorum.remote import ConnectionLostError, Remote, RemoteError
+from requorum.remote.errors import DeadlineError
 from requorum.run.change import Change, Shell
 from requorum.run.executor import ChangeStoppedError, Executor, OrphanedError
 from tests.unit.builders import facts, name
@@ -85,6 +88,50 @@ def test_a_lost_connection_is_unknown_and_never_repeated(tmp_path: Path, journal
     with pytest.raises(ChangeStoppedError):
         executor(journal).apply([Breaks(name(0), f"{tmp_path}/a")])
     assert [line.split()[0] for line in journaled(journal)] == ["intended", "unknown"]
+
+
+def apply_together(journal: Journal, shell: object, changes: list[Change]) -> None:
+    Executor({name(0): cast(Shell, shell)}, journal, STEP, model=None, alive=lambda: True).apply_together(changes)
+
+
+def test_changes_that_share_a_command_keep_their_own_records(tmp_path: Path, journal: Journal) -> None:
+    shell, path = LocalShell(), f"{tmp_path}/a"
+    changes: list[Change] = [RemoveFile(name(0), path), WriteFile(name(0), path, "x"), WriteFile(name(0), path, "y")]
+    apply_together(journal, shell, changes)
+    assert len(shell.asked) == 1
+    assert [line.split()[0] for line in journaled(journal)] == [*["intended"] * 3, "held", "done", "done"]
+    assert Path(path).read_text() == "y"
+
+
+def test_a_failure_in_a_shared_command_stops_the_rest(tmp_path: Path, journal: Journal) -> None:
+    (tmp_path / "b").write_text("edited")
+    bad = WriteFile(name(0), f"{tmp_path}/b", "x", before="other")
+    changes: list[Change] = [WriteFile(name(0), f"{tmp_path}/a", "x"), bad, WriteFile(name(0), f"{tmp_path}/c", "x")]
+    with pytest.raises(ChangeStoppedError, match="has changed since it was read") as stopped:
+        apply_together(journal, LocalShell(), changes)
+    assert stopped.value.change == bad
+    assert [line.split()[0] for line in journaled(journal)[3:]] == ["done", "failed", "skipped"]
+    assert not (tmp_path / "c").exists()
+
+
+@pytest.mark.parametrize(
+    ("kind", "results"),
+    [(ConnectionLostError, ["unknown"] * 2), (DeadlineError, ["unknown"] * 2), (RemoteError, ["failed", "skipped"])],
+)
+def test_a_shared_command_without_a_reply(journal: Journal, kind: type[RemoteError], results: list[str]) -> None:
+    shell = Mock(run=Mock(side_effect=kind(name(0), expected="an answer", found="none", advice="run again")))
+    with pytest.raises(ChangeStoppedError):
+        apply_together(journal, shell, [RemoveFile(name(0), "/a"), RemoveFile(name(0), "/b")])
+    assert shell.run.call_count == 1
+    assert [line.split()[0] for line in journaled(journal)[2:]] == results
+
+
+def test_a_change_that_needs_more_than_its_script_shares_no_command() -> None:
+    kinds = [ScriptChange]
+    for kind in kinds:
+        kinds += kind.__subclasses__()
+        if kind.can_share_command and kind.__module__.startswith("requorum."):
+            assert kind.do is ScriptChange.do, kind
 
 
 def test_a_failed_attempt_does_not_stop_later_changes(tmp_path: Path, journal: Journal) -> None:

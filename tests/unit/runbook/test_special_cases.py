@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from contextlib import nullcontext
 from types import SimpleNamespace
-from unittest.mock import Mock
+from unittest.mock import MagicMock, Mock
 
 import pytest
 
@@ -40,7 +40,7 @@ def test_a_bumped_copy_must_have_the_cluster_id_and_the_higher_revision(monkeypa
     for phase in ("action", "postcondition"):
         monkeypatch.setattr(_forced_start, phase, lambda *_: nullcontext(Mock()))
     for name in ("operations", "note"):
-        monkeypatch.setattr(_forced_start, name, Mock())
+        monkeypatch.setattr(_forced_start, name, MagicMock())
     host = Mock()
     host.etcd.status = SimpleNamespace(cluster_id=cluster_id, revision=revision)
     with pytest.raises(AssertionError, match=error) if error else nullcontext():

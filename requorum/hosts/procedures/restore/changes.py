@@ -168,6 +168,7 @@ class InstallRestored(ScriptChange):
 
     seconds = 120
     """Allow for copying a WAL segment to a slow disk."""
+    can_share_command = True
 
     def describe(self) -> str:
         data_dir = self.staging.rpartition("/")[0]
@@ -229,6 +230,7 @@ class RemoveStaging(ScriptChange):
     """Remove the staging directory of a finished restore."""
 
     staging: str
+    can_share_command = True
 
     def describe(self) -> str:
         return f"rm -r {quote(self.staging)}.*"

@@ -25,6 +25,7 @@ from requorum.etcd.storage.backend import Db, read_db
 from requorum.etcd.storage.errors import DataError
 from requorum.hosts.diagnosis.lineage import is_freshly_bootstrapped
 from requorum.hosts.diagnosis.unreachable import Survey, likely_urls
+from requorum.hosts.diagnosis.verdict.dataless import is_dataless
 from requorum.hosts.diagnosis.verdict.diagnose import diagnose
 from requorum.hosts.diagnosis.verdict.result import HostDiagnosis
 from requorum.hosts.facts.host import HostFacts
@@ -195,14 +196,10 @@ def check_no_data_returned(cluster: Cluster) -> list[Problem]:
     A WAL that changes neither the verdict nor the survivor is ignored. An emptied host's etcd may have created one just
     before it was fenced.
     """
-
-    def has_wal(facts: HostFacts) -> bool:
-        script = f"ls {shlex.quote(facts.conf.wal_dir)} 2>/dev/null | grep '[.]wal$' || true"
-        return bool(cluster.run.remotes[facts.name].run(script, seconds=30).stdout.strip())
-
     cluster.run.defer_if_assumed()
     emptied = [facts for facts in cluster.reached if facts.name in cluster.diagnosis.others and not facts.has_data]
-    lines = [f"{facts.name} has data again." for facts in compress(emptied, map_concurrently(has_wal, emptied))]
+    with_wal = compress(emptied, map_concurrently(partial(_has_wal, cluster.run), emptied))
+    lines = [f"{facts.name} has data again." for facts in with_wal]
     if len(cluster.diagnosis.rejoined) > 1:
         lines.append("The rejoined hosts could commit writes without the survivor until they were stopped.")
     diagnosis = cluster.diagnose_again() if lines else cluster.diagnosis
@@ -213,6 +210,21 @@ def check_no_data_returned(cluster: Cluster) -> list[Problem]:
     summary = "\n".join([*lines, f"{diagnosis.survivor} now has the most recent data."])
     remedy = f"Rerun. Requorum then uses {diagnosis.survivor} as the survivor.\n{do_not_force_advice()}"
     return [Problem("data-returned", "", summary, remedy)]
+
+
+def is_still_empty(cluster: Cluster, facts: HostFacts) -> bool:
+    """Return whether a host that had no data has no WAL now. Once it is fenced, only that could change the verdict."""
+    if facts.has_data or not is_dataless(cluster.diagnosis, facts):
+        return False
+    try:
+        return not _has_wal(cluster.run, facts)
+    except RemoteError:  # A survey of the host shows what that means.
+        return False
+
+
+def _has_wal(run: Run, facts: HostFacts) -> bool:
+    script = f"ls {shlex.quote(facts.conf.wal_dir)} 2>/dev/null | grep '[.]wal$' || true"
+    return bool(run.remotes[facts.name].run(script, seconds=30).stdout.strip())
 
 
 def check_quorum_not_regained(diagnosis: Diagnosis, code: str, signs: Sequence[str] = ()) -> list[Problem]:

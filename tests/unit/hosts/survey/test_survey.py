@@ -66,6 +66,13 @@ def test_a_later_survey_asks_how_etcd_ended_unless_it_has_kept_running(
     assert asked == [name(0)] * is_read
 
 
+def test_an_unchanged_host_is_not_read_again() -> None:
+    known, now = survey(leaderless(0), emptied(1)), survey(healthy(0), healthy(1))
+    surveyor = Scripted(dict.fromkeys(now), "/backup", first=now, on_disk=data(0))
+    again = surveyor.all(known, lambda facts: facts.name == name(1))
+    assert [facts.api.is_healthy for facts in again.values()] == [True, False]
+
+
 @pytest.mark.parametrize("later", [(), (Event(1764062100.0, Kind.RESTARTED),)], ids=["no log", "next container"])
 def test_service_log_outlives_the_container_that_wrote_it(later: tuple[Event, ...]) -> None:
     """The liveness probe may kill a pod while the operator reads the prompt."""

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import threading
 from collections.abc import Iterator
 from contextlib import nullcontext
 from dataclasses import replace
@@ -43,6 +44,20 @@ def run(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Run]:
 def test_require_passes_without_problems() -> None:
     with precondition("there is room"):
         require([])
+
+
+def test_a_read_ahead_runs_meanwhile_and_fails_the_phase_that_needs_it() -> None:
+    has_begun = threading.Event()
+
+    def read() -> None:
+        has_begun.set()
+        raise RemoteError("a", expected="its data", found="no answer", advice="Rerun.")
+
+    read_data = waiting.read_ahead(read)
+    with precondition("etcd is stopped"):
+        assert has_begun.wait(30)
+    with pytest.raises(StepFailedError, match="its data"), precondition("the data is readable"):
+        read_data()
 
 
 def test_the_failure_block_of_require() -> None:

@@ -234,6 +234,8 @@ def test_data_that_returns_to_a_fenced_host(
     )
     problems = check_no_data_returned(cast("Cluster", recovering))
     assert [(problem.code, problem.summary) for problem in problems] == expected
+    assert stale_members.is_still_empty(cast("Cluster", recovering), without_data) == (file != "0-0.wal")
+    assert not stale_members.is_still_empty(cast("Cluster", recovering), facts(1))
 
 
 def test_members_dropped_by_an_interrupted_forced_start_are_probed_too() -> None:
