@@ -325,7 +325,7 @@ class Remote:
 
         Each command has its own deadline of `seconds`, output and exit code. One that hangs gets exit code 124 and does
         not affect the others. The commands in `together` instead run in sequence and share one deadline and one output
-        cap, which saves ten processes each. Each stream is truncated at 8 MiB, and its `Output` says so. A single
+        cap, which saves six processes each. Each stream is truncated at 8 MiB, and its `Output` says so. A single
         command is run directly.
 
         Raises the errors of `run` except DeadlineError, or ValueError for a command of more than 96 KiB.

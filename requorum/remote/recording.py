@@ -7,6 +7,7 @@ text is extended or edited, so a command that nobody has judged records only the
 from __future__ import annotations
 
 import re
+import threading
 from collections.abc import Callable
 from functools import lru_cache
 
@@ -18,6 +19,8 @@ OutputFilter = Callable[[str], str]
 
 _CONTENT = re.compile(r"(?<=printf %s )\S+(?= \| base64 -d)|(?<![A-Za-z0-9+/])[A-Za-z0-9+/]{120,}={0,2}")
 """The content of a file in a command. The journal has the change's redacted diff instead."""
+
+_redacting = threading.Lock()
 
 
 class _Declared(str):
@@ -56,6 +59,12 @@ def recorded_errors(stderr: str) -> str:
     return redact_log(redact(stderr)) if stderr else ""
 
 
-@lru_cache(maxsize=128)  # the same few commands are sent to every host many times
 def recorded_command(command: str) -> str:
+    # All hosts get a command at the same moment. Without the lock, each thread would miss the cache.
+    with _redacting:
+        return _redact_command(command)
+
+
+@lru_cache(maxsize=128)  # the same few commands are sent to every host many times
+def _redact_command(command: str) -> str:
     return redact(_CONTENT.sub("[content]", command))

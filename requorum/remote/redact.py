@@ -34,7 +34,7 @@ _LOWER_CASE = re.compile(
 _SENTENCE = re.compile(r"(^[ \t]{0,200}#.{0,200}?\b(?:[Pp]assword|[Pp]assphrase) is )\S.*", re.MULTILINE)
 _ETCDCTL_USER = re.compile(r"(ETCDCTL_USER\s*=\s*['\"]?[^\s\0:'\"]+:)[^\s\0'\"]+")
 _YAML = re.compile(
-    r"(^[ \t]{0,200}-?[ \t]{0,200}['\"]?(?:password|token|clientSecret|client-secret|bindPassword)['\"]?\s*:\s+)\S.*$",
+    r"(^[ \t]{0,400}(?:-[ \t]{0,200})?['\"]?(?:password|token|clientSecret|client-secret|bindPassword)['\"]?\s*:\s+)\S.*$",
     re.IGNORECASE | re.MULTILINE,
 )
 _BEARER = re.compile(r"(Authorization:\s*(?:Bearer|Basic)\s+)[^\s'\"]+", re.IGNORECASE)

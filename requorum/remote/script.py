@@ -200,7 +200,7 @@ def batch(scripts: Sequence[str], *, mark: str, seconds: float, private: str = "
 
 
 def together(scripts: Sequence[str], *, mark: str) -> str:
-    """Return one batch command that runs `scripts` in sequence, using a tenth of the processes of separate ones."""
+    """Return one batch command that runs `scripts` in sequence, with one process for each instead of seven."""
     return shlex.join(["set", "--", *scripts]) + _TOGETHER % {"mark": mark}
 
 
@@ -222,7 +222,7 @@ def split_sequence(combined: Output, keys: Sequence[Key], *, mark: str) -> dict[
 
 def _frame(line: bytes) -> tuple[int, Output] | None:
     try:
-        number, stdout, stderr, exit_code = line.split(b":")
+        number, stdout, exit_code, stderr, _ = line.split(b":")
         out, err = base64.b64decode(stdout, validate=True), base64.b64decode(stderr, validate=True)
         truncated = max(len(out), len(err)) > STREAM_BYTES
         out, err = out[:STREAM_BYTES], err[:STREAM_BYTES]

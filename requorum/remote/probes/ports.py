@@ -51,7 +51,7 @@ def parse_ports(output: str) -> frozenset[int]:
     return frozenset(int(port, 16) for port in output.split())
 
 
-LISTENERS = "timeout 3 ss -ltnp 2>/dev/null | sed -n 's/^LISTEN */listener=/p' | tr -s ' '"
+LISTENERS = "timeout 3 ss -ltnp 2>/dev/null | sed -n 's/  */ /g; s/^LISTEN */listener=/p'"
 """Shell: prints the listening sockets for `parse_listeners`; nothing on a host without `ss`."""
 
 _LISTENER = re.compile(r'^listener=\d+ \d+ \S+:(\d+) \S+ users:\(\("([^"\n]*)",(?:pid=)?(\d+)', re.MULTILINE)

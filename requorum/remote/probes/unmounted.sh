@@ -2,7 +2,7 @@
 # Print the mount points at or above the given paths that are configured, in fstab or as a unit,
 # but not mounted. Each is followed by two slashes, which no resolved path contains.
 unmounted() {
-    local at places=() units
+    local at places=()
     local -A seen=()
     # Each place is listed once, because systemd searches for the files of every unit it is asked about.
     while read -r at; do
@@ -13,10 +13,13 @@ unmounted() {
         done
     done < <(readlink -m -- "$@")
     [ "${#places[@]}" -gt 0 ] || return 0
-    units=$(systemd-escape -p --suffix=mount "${places[@]}") || return 0
+    # systemctl takes a path for its mount unit, but one in /dev or /sys for a device.
+    if [[ " ${places[*]}" =~ \ /(dev|sys) ]]; then
+        mapfile -t places < <(systemd-escape -p --suffix=mount "${places[@]}" | tr ' ' '\n')
+        [ "${#places[@]}" -gt 0 ] || return 0
+    fi
     # Only a configured mount is loaded. An empty line separates the units.
-    # shellcheck disable=SC2086  # Each unit is one word.
-    systemctl show $units -p Where -p LoadState -p ActiveState | awk -F= '
+    systemctl show "${places[@]}" -p Where -p LoadState -p ActiveState | awk -F= '
         function report() {
             is_mounted = (active == "active" || active == "reloading")
             if (load == "loaded" && !is_mounted && !seen[where]++) printf "%s//", where

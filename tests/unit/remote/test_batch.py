@@ -134,7 +134,7 @@ def test_long_batch(remote: Remote) -> None:
 
 
 def test_truncated_or_invalid_frames_count_as_missing() -> None:
-    found = wire.frames(b"noise\nM:0:b3V0:ZXJy:3\nM:1:b3V0:ZX\nM:x:::\n", ["a", "b"], mark="M", seconds=2)
+    found = wire.frames(b"noise\nM:0:b3V0:3:ZXJy:\nM:1:b3V0:0:ZXJy\nM:x::::\n", ["a", "b"], mark="M", seconds=2)
     assert found["a"] == Output(3, "out", "err", False, b"out")
     assert (found["b"].exit, found["b"].stdout) == (124, "")
 

@@ -30,7 +30,6 @@ systemctl() { case $* in *FragmentPath*) echo "FragmentPath=$ROOT/k3s.service";;
 ip() { echo "2: eth0 inet $NAME.peers/24"; }
 journalctl() { cat "$ROOT/log"; }
 timeout() { if [[ $2 == journalctl ]]; then tac "$ROOT/contact"; else command timeout "$@"; fi; }
-systemd-escape() { return 1; }
 # The servers are in /tmp, but stand for servers with a disk.
 df() { if [[ $1 == -PT ]]; then printf "heading\nsda ext4 1 1 1 1%% $ROOT\n"; else command df "$@"; fi; }
 find() { if [[ $1 == /proc/* ]]; then cat "$ROOT/open"; else command find "$@"; fi; }

@@ -9,13 +9,11 @@ print_access() {
     # Only root can try something as another user.
     [[ $EUID == 0 && -n $data ]] || return 0
     # `own` has the data directory, and then the WAL directory if that is separate.
-    local own=("$data") own_paths
+    local own=("$data") own_paths resolved
     [[ $wal/ == "$data"/* ]] || own+=("${wal%/}")
     # `own_paths` has them as configured and with links resolved, because both ways must be open.
-    own_paths=$({
-        printf '%s\n' "${own[@]}"
-        readlink -m -- "${own[@]}"
-    } | sed 's,$,/,')
+    mapfile -t resolved < <(readlink -m -- "${own[@]}")
+    printf -v own_paths '%s/\n' "${own[@]}" "${resolved[@]}"
 
     if of_image "$shown"; then
         print_owned_by_root
@@ -82,7 +80,7 @@ find_unit_identity() {
     local -A property=()
     while IFS='=' read -r name value; do
         property[${name:-none}]=$value
-    done < <(show_unit -p Group -p SupplementaryGroups -p DynamicUser)
+    done <<< "$shown"
     # systemd creates a dynamic user at each start, and gives it the directory.
     [ "${property[DynamicUser]}" != yes ] || return 1
 

@@ -42,7 +42,8 @@ print_machine_identity() {
 
 # Set `shown` to the unit's properties, each after a newline, and `user` to its user.
 read_unit_user() {
-    shown=$'\n'$(show_unit -p ExecStart -p User -p LoadState)
+    # systemd 219 has no DynamicUser. It then fails, but prints the other properties.
+    shown=$'\n'$(show_unit -p ExecStart -p User -p LoadState -p Group -p SupplementaryGroups -p DynamicUser)
     user=
     if [[ $shown == *$'\n'User=* ]]; then
         user=${shown#*$'\n'User=}

@@ -14,7 +14,7 @@ from requorum.etcd.config.values import split_urls
 from requorum.remote.probes.names import NAMES
 
 OWN_ADDRESSES = (
-    r"""{ ip -o address | awk '{sub("/.*", "", $4); printf "%s ", $4}' | grep . || hostname -I; } 2>/dev/null"""
+    r"""{ ip -o address | awk '{sub("/.*", "", $4); printf "%s ", $4} END {exit !NR}' || hostname -I; } 2>/dev/null"""
 )
 """Shell: prints the IP addresses of the host's interfaces on one line."""
 

@@ -8,16 +8,23 @@
 
 # The arguments are names such as ETCD_CERT_FILE. The variable of that name in lower case has the path.
 print_tls_files() {
-    local variable holder paths=() readable public_keys=
+    local variable holder given=() paths=() targets index readable bundle_with_ca=''
+    local -A public_keys=() certificates=()
     for variable; do
         holder=${variable,,}
+        [ -n "${!holder}" ] || continue
+        given+=("$variable")
         paths+=("${!holder}")
     done
-    find_readable_tls_files "${paths[@]}"
-    for variable; do
-        holder=${variable,,}
-        if [ -n "${!holder}" ]; then
-            print_tls_file "$variable" "${!holder}"
+    if [ "${#paths[@]}" -gt 0 ]; then
+        find_readable_tls_files "${paths[@]}"
+        mapfile -t targets < <(readlink -m -- "${paths[@]}")
+    fi
+    for index in "${!given[@]}"; do
+        print_tls_file "${given[index]}" "${paths[index]}"
+        # If readlink has skipped a path, the later targets are not in their places.
+        if [[ ${#targets[@]} = "${#paths[@]}" && ${targets[index]} != "${paths[index]}" ]]; then
+            echo "link=${given[index]}=${targets[index]}"
         fi
     done
     if ! tls_files_fit "$etcd_cert_file" "$etcd_key_file" "$etcd_trusted_ca_file" ||
@@ -33,14 +40,18 @@ print_tls_files() {
 # With an empty passphrase, openssl fails on an encrypted key instead of asking.
 print_public_key() { openssl pkey -in "$1" -passin pass: -pubout 2> /dev/null | base64 -w0; }
 
+# OpenSSL 3 would first load all of the system's CAs, which takes five times as long as the rest.
+show_certificate() { SSL_CERT_FILE=/dev/null openssl x509 -in "$1" -noout "$2" 2> /dev/null; }
+
 # Succeed if a port has no certificate, or if its key belongs to that and its bundle begins with a CA.
 tls_files_fit() {
     local cert=$1 key=$2 bundle=$3 public
     [ -n "$cert" ] || return 0
     type -P openssl > /dev/null || return 0
-    public=$(openssl x509 -in "$cert" -noout -pubkey 2> /dev/null | base64 -w0)
-    [[ -n $public && $public_keys == *"$key=$public;"* ]] || return 1
-    [[ -z $bundle || $(openssl x509 -in "$bundle" -noout -text 2> /dev/null) == *CA:TRUE* ]]
+    public=$(show_certificate "$cert" -pubkey | base64 -w0)
+    [[ -n $public && -n $key && $public == "${public_keys[$key]}" ]] || return 1
+    [[ -z $bundle || $bundle == "$bundle_with_ca" ]] && return 0
+    [[ $(show_certificate "$bundle" -text) == *CA:TRUE* ]] && bundle_with_ca=$bundle
 }
 
 # Print the certificates and keys among these paths and beside them. For a directory that does not
@@ -67,9 +78,10 @@ print_nearby_tls_files() {
 # Set `readable` to a line for each path that etcd's user can read, and a line "closed DIRECTORY"
 # for each directory above a path that this user cannot enter.
 find_readable_tls_files() {
-    local user as_user=()
-    user=$(show_unit -p User | sed -n 's/^User=//p')
-    [ -z "$user" ] || as_user=(runuser -u "$user" --)
+    local as_user=() pattern=$'(^|\n)User=([^\n]+)'
+    if [[ $(show_unit -p User) =~ $pattern ]]; then
+        as_user=(runuser -u "${BASH_REMATCH[2]}" --)
+    fi
     # One session of runuser checks all the files.
     # shellcheck disable=SC2016  # The inner bash expands these.
     readable=$("${as_user[@]}" bash -c 'for path; do
@@ -84,14 +96,15 @@ find_readable_tls_files() {
 }
 
 print_tls_file() {
-    local variable=$1 path=$2 public access target
-    case $variable in
-        *KEY_FILE)
-            public=$(print_public_key "$path")
-            public_keys+="$path=$public;"
-            ;;
-        *) public=$(without_keys "$path" | base64 -w0) ;;
-    esac
+    local variable=$1 path=$2 public access
+    # Both ports often use the same files, which are read once.
+    if [[ $variable == *KEY_FILE ]]; then
+        public=${public_keys[$path]:-$(print_public_key "$path")}
+        public_keys[$path]=$public
+    else
+        public=${certificates[$path]:-$(without_keys "$path" | base64 -w0)}
+        certificates[$path]=$public
+    fi
     if [[ ! -e $path && ! -L $path ]]; then
         access=missing
     elif [[ $'\n'$readable$'\n' != *$'\n'"$path"$'\n'* ]]; then
@@ -103,8 +116,6 @@ print_tls_file() {
         access=yes
     fi
     printf '%s %s %s %s\n' "$variable" "$access" "$path" "$public"
-    target=$(readlink -m -- "$path")
-    [ "$target" = "$path" ] || echo "link=$variable=$target"
 }
 
 # Print ",OWNER:GROUP/MODE,DIRECTORY" for a closed directory above a file. If there is none, print

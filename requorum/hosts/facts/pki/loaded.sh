@@ -8,20 +8,27 @@
 
 declare -a inside
 
-# Set `pid`, and `started` to its start time.
+# Set `pid`, and `started` to its start time in 1/100 s since the epoch. That may be a little early.
 find_process() {
-    local folder stat booted
-    booted=$(sed -n 's/^btime //p' /proc/stat)
+    local folder stat now own_stat
     for folder in /proc/[0-9]*; do
         is_own_etcd "$folder" || continue
         # An etcd without a database, such as a proxy, is not the member.
         [ -z "$(find "$folder/fd" -lname '*/snap/db' -print -quit)" ] && continue
         read -r stat < "$folder/stat" || continue
-        read -ra stat <<< "${stat##*) }"
+        # shellcheck disable=SC2206  # After the program's name, there are only a letter and numbers.
+        stat=(${stat##*) })
         # shellcheck disable=SC2034  # `load_ask` reads it.
         pid=${folder#/proc/}
-        # stat[19] is its start, in 1/100 s since the boot.
-        started=$((booted + stat[19] / 100))
+        # stat[19] is a start, in 1/100 s since the boot. The kernel gives the time of the boot only in
+        # whole seconds, so count back from a process that starts after `date`.
+        now=$(date +%s%N)
+        now=${now//[^0-9]/}
+        own_stat=$(cat /proc/self/stat)
+        # shellcheck disable=SC2206  # As above.
+        own_stat=(${own_stat##*) })
+        # Both starts and the time of a file are rounded down.
+        started=$((now / 10000000 - (own_stat[19] - stat[19]) - 5))
         return 0
     done
     return 1
@@ -30,8 +37,10 @@ find_process() {
 # Succeed if one of these files, or a link to it, has changed since etcd started.
 has_changed() {
     local changed
-    for changed in $(stat -c %Z -- "$@"; stat -L -c %Z -- "$@"); do
-        [ "$changed" -lt "$started" ] || return 0
+    for changed in $(stat -c %.9Z -- "$@"; stat -L -c %.9Z -- "$@"); do
+        # A file system that stores whole seconds, or a stat that prints them, rounds down further.
+        [[ $changed == *.*[1-9]* ]] || changed=${changed%.*}.999999999
+        [ "${changed/./}" -lt "${started}0000000" ] || return 0
     done
     return 1
 }

@@ -8,7 +8,7 @@
 : "${unit=}" "${with_health=}" "${PATIENCE=}"
 
 print_member_api() {
-    local status members
+    local status members has_quorum=''
     if unit_reports_readiness; then
         is_service_worth_asking || return 0
     else
@@ -68,12 +68,15 @@ has_leader_in_status() {
 }
 
 # For two election timeouts after quorum is lost, a member still names its leader. Notice that before
-# the health check and its long timeout, and print the newer status.
+# the health check and its long timeout, and print the newer status. Set `has_quorum` if the read succeeds.
 has_just_lost_leader() {
     local status
     [ -n "$with_health" ] || return 1
     for _ in 1 2; do
-        PATIENCE=1s ctl get --consistency=l requorum/probe -w json > /dev/null 2>&1 && return 1
+        if PATIENCE=1s read_through_quorum 2> /dev/null; then
+            has_quorum=yes
+            return 1
+        fi
         # The member may only be slow. So it must say itself that it has no leader.
         status=$(ctl endpoint status -w json 2> /dev/null) || continue
         if [[ $status == *'"Status"'* ]] && ! has_leader_in_status "$status"; then
@@ -84,10 +87,14 @@ has_just_lost_leader() {
     return 1
 }
 
+# A linearizable read succeeds only through a leader that has quorum.
+read_through_quorum() {
+    ctl get --consistency=l requorum/probe -w json > /dev/null
+}
+
 print_quorum_and_alarms() {
     local status=$1
-    # A linearizable read succeeds only through a leader that has quorum.
-    ctl get --consistency=l requorum/probe -w json > /dev/null || return 0
+    [ -n "$has_quorum" ] || read_through_quorum || return 0
     echo linear=yes
     # The status of 3.2 and 3.3 has neither this field nor the alarms. List them only now, because
     # without quorum the request would stay in the WAL.

@@ -129,15 +129,16 @@ print_telling_log_lines() {
 
 # Print when etcd's files last changed, because the cause of its end may have been corrected since.
 print_file_changes() {
-    local files path
+    local files path timed=()
     mapfile -t files < <(list_files_of_start)
     for path in "${files[@]}"; do
-        # Of a link, both its own time and its target's count.
         if [[ -f $path || $path == "$reload_sign" ]]; then
-            stat -c 'file %.6Z %n' "$path"
-            stat -Lc 'file %.6Z %n' "$path"
+            timed+=("$path")
         fi
     done
+    # Of a link, both its own time and its target's count.
+    stat -c 'file %.6Z %n' "${timed[@]}"
+    stat -Lc 'file %.6Z %n' "${timed[@]}"
     # The owner or the mode of any parent may explain "permission denied".
     for path in "${files[@]}" "$etcd_data_dir"/member/snap/db "$etcd_wal_dir"/*.wal; do
         while [[ $path == /?* ]]; do

@@ -14,16 +14,21 @@ print_v2_api() {
     fi
     echo there=yes
     for subcommand in backup cluster-health; do
-        grep -q "^\s*$subcommand\s" <<< "$help" && echo "knows=$subcommand"
+        is_listed_in "$help" "$subcommand" && echo "knows=$subcommand"
     done
 
     may_answer_v2 || return 0
     echo asked=yes
     # Only an etcdctl with the v2 API has this subcommand.
-    if grep -q '^\s*cluster-health\s' <<< "$help"; then
+    if is_listed_in "$help" cluster-health; then
         print_v2_responses
     fi
     return 0
+}
+
+is_listed_in() {
+    local help=$1 pattern=$'\n[[:blank:]]*'"${2}[[:blank:]]"
+    [[ $'\n'$help =~ $pattern ]]
 }
 
 # A member serves no client until it has had a leader, so every query would time out.
@@ -52,7 +57,7 @@ print_v2_responses() {
     local listing members
     # A read comes first, because it works without a leader. The member list does not.
     if ! listing=$(ctl2 --timeout 1s --total-timeout 2s ls / 2>&1); then
-        echo "error=$(tail -n 1 <<< "$listing")"
+        echo "error=${listing##*$'\n'}"
         return
     fi
     echo served=yes

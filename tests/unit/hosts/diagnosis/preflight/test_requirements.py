@@ -147,9 +147,9 @@ def disk() -> Iterator[Path]:
 
 
 def probed(data: Path, wal: Path, *, image: bool = False) -> Provisions:
-    """Run the survey's shell code for the user 1001, with a fake systemctl."""
-    setup = f"""data={data} wal={wal} backup={data} user=1001
-systemctl() {{ echo Group=1001; }}; of_image() {{ {str(image).lower()}; }}
+    """Run the survey's shell code for the user 1001."""
+    setup = f"""data={data} wal={wal} backup={data} user=1001 shown=Group=1001
+of_image() {{ {str(image).lower()}; }}
 nearest() {{ near=$1; while [ ! -d "$near" ]; do near=$(dirname "$near"); done; }}"""
     script = setup + shell.NEEDED + requirements._DISKS + requirements._ACCESS
     return requirements.parse(
