@@ -59,8 +59,7 @@ class HostCluster(ManagedCluster[Run]):
     def examine(self, console: Console, *, may_change: bool) -> None:
         waits.recall_waits(self.run)
         with ThreadPoolExecutor(max_workers=1) as pool:  # The survey mostly waits for the hosts.
-            if may_change:
-                pool.submit(early.import_runbook, console.config)  # pytest reports any error when it collects the steps
+            pool.submit(early.import_runbook, console.config)  # pytest reports any error when it collects the steps
             self._examine(console, may_change=may_change)
 
     def _examine(self, console: Console, *, may_change: bool) -> None:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import gc
 import pickle
+import sys
 import warnings
 from typing import Any
 
@@ -18,6 +19,7 @@ from requorum.inventory import Inventory
 from requorum.plugin import alluredir, options, passwords, signals
 from requorum.plugin.cluster import implementation_for
 from requorum.plugin.controller import CACHES_KEY, WORKER_INPUT_KEY, Controller
+from requorum.plugin.deployments import IMPLEMENTATIONS
 from requorum.plugin.output import progress_hooks
 from requorum.plugin.plans import approval as plan_approval
 from requorum.plugin.plans import simulation as plan_simulation
@@ -31,17 +33,20 @@ from requorum.plugin.site.groups import add_groups
 from requorum.plugin.site.skipping import check_skipped, find_problems
 from requorum.plugin.site.trial import find_tried
 from requorum.plugin.state import RUN
+from requorum.remote import early_login
+from requorum.remote.dialler import TIMEOUT_SECONDS
 from requorum.run.lock import share_lock
 
 NAME = "requorum-steps"
 _USUAL_MEMBERS = 5
 """The most workers for an inventory that leaves it to the survey to find the members."""
+_SWITCH_SECONDS = 0.0005
+"""How long a thread waits for one that computes, after each system call. Python's 5 ms would add up in every command."""
 
 
 def start_controller(config: pytest.Config, mode: Mode, request: Request, inventory: Inventory) -> None:
     """Make this process lead a run. Raises UsageError."""
-    with quick_imports():
-        implementation_for(inventory)
+    sys.setswitchinterval(_SWITCH_SECONDS)
     invocation.remember(request)
     plan_approval.load(config, request.plan_file, inventory)
     # In a plan, each step sees the simulated effects of the earlier ones, so they must share one process.
@@ -50,12 +55,24 @@ def start_controller(config: pytest.Config, mode: Mode, request: Request, invent
     if mode != "checks":
         check_skipped(request.decisions.skip_step, sites)
     tried = find_tried(request.run_step, sites)
+    options.refuse_without(config, (NAME, barriers.NAME))
     passwords.prepare(config, request, [inventory])
+    _log_in_during_imports(config, inventory)
+    with quick_imports():
+        implementation_for(inventory)
     # In the default location, pytest first deletes what earlier sessions left. That can delay the verdict by minutes.
     config.option.basetemp = config.option.basetemp or str(options.private_directory(config) / "workers")
     controller = Controller(config, mode, request, inventory)
     controller.run.local_state.put(tried)
     _activate(config, controller, sites)
+
+
+def _log_in_during_imports(config: pytest.Config, inventory: Inventory) -> None:
+    """Begin the logins, if the import of the deployment is still to come. It takes about as long as they do."""
+    module = IMPLEMENTATIONS[inventory.kind].partition(":")[0]
+    if inventory.kind == "hosts" and module not in sys.modules:
+        config.add_cleanup(early_login.abandon_all)
+        early_login.begin([*inventory.etcd.hosts, *inventory.client_hosts], TIMEOUT_SECONDS)
 
 
 def start_worker(config: pytest.Config, workerinput: dict[str, Any]) -> None:
@@ -97,7 +114,10 @@ def start_steps(config: pytest.Config, steps: StepRunner) -> None:
 
 def _load_sites(config: pytest.Config, mode: Mode, inventory: Inventory) -> SiteCollection | None:
     """Import the site's steps, if the inventory has any."""
-    roles = implementation_for(inventory).site_roles
+    if not (inventory.steps or inventory.groups):
+        return None
+    with quick_imports():
+        roles = implementation_for(inventory).site_roles
     if roles is None:  # `create_run` refuses site steps where they cannot run.
         return None
     roles = add_groups(roles, inventory)
@@ -109,7 +129,6 @@ def _load_sites(config: pytest.Config, mode: Mode, inventory: Inventory) -> Site
 
 
 def _activate(config: pytest.Config, steps: StepRunner, sites: SiteCollection | None) -> None:
-    options.refuse_without(config, (NAME, barriers.NAME))
     config._inicache["verbosity_assertions"] = 2  # never truncate a failure, even if pytest.ini is not in use
     gc.freeze()  # everything imported so far lives until exit, so garbage collection can skip it
     config.stash[RUN] = steps.run

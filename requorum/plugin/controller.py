@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pickle
 import time
-from contextlib import suppress
+from contextlib import nullcontext, suppress
 from dataclasses import replace
 from typing import TYPE_CHECKING, NoReturn
 
@@ -177,7 +177,9 @@ class Controller(StepRunner):
         if self._config.option.collectonly:
             surveyed = "pods" if run.inventory.kind == "statefulset" else "hosts"
             self._write(f"With an inventory, --collect-only surveys the {surveyed} to choose the steps.")
-        self.cluster.examine(self._console, may_change=may_change)
+        # A run that may change hosts prepares its reports during the final survey, where that does not prolong an outage.
+        with nullcontext() if run.changes or self._config.option.collectonly else loading_renderers():
+            self.cluster.examine(self._console, may_change=may_change)
         if self.sites:
             run.pending_steps = find_pending(run, self.sites.has_step)
         if run.acts:

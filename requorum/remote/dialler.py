@@ -15,8 +15,10 @@ import time
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, replace
+from functools import partial
 
 from requorum.common.threads import start_daemon
+from requorum.remote import early_login
 from requorum.remote.connection import SshConnection, connect, no_response
 from requorum.remote.endpoint import Endpoint, Host, resolve
 from requorum.remote.errors import LoginRefusedError, UnreachableError
@@ -232,8 +234,10 @@ class Dialler:
 
     def _complete(self, dial: _Dial, endpoint: Endpoint) -> None:
         result: SshConnection | Exception
+        waiting = partial(self._waiting, dial)
         try:
-            result = connect(endpoint, self._seconds, waiting=lambda hop: self._waiting(dial, hop))
+            login = early_login.take(self._host)
+            result = login.finish(waiting) if login else connect(endpoint, self._seconds, waiting=waiting)
         except Exception as error:  # noqa: BLE001 - `open` raises it in the caller's thread
             result = error
         with self._changed:

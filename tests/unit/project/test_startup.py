@@ -149,3 +149,27 @@ def test_a_run_leaves_nothing_in_the_cache_directory(tmp_path: Path) -> None:
     variables = os.environ | {"XDG_CACHE_HOME": str(tmp_path)}
     subprocess.run([sys.executable, "-c", script], cwd=PROJECT, env=variables, check=True)
     assert list(tmp_path.iterdir()) == []
+
+
+EARLY_LOGIN = """
+import sys, pytest
+from requorum.remote import early_login
+
+def begin(hosts, seconds):
+    print("logins:", *(host.name for host in hosts), "requorum.hosts.cluster" in sys.modules, file=sys.__stderr__)
+    raise pytest.UsageError("The test ends here.")
+
+early_login.begin = begin
+pytest.main(["runbook", "-s", *sys.argv[1:]])
+"""
+
+
+@pytest.mark.parametrize(("options", "logs_in"), [((), True), (("--plan-file=missing.json",), False)])
+def test_logins_begin_after_the_options_are_checked_and_before_the_deployment_is_imported(
+    tmp_path: Path, options: tuple[str, ...], logs_in: bool
+) -> None:
+    inventory = tmp_path / "inventory.yaml"
+    inventory.write_text("cluster: prod\netcd:\n  hosts:\n    etcd-0: {address: 127.0.0.1}\n")
+    command = [sys.executable, "-c", EARLY_LOGIN, f"--inventory={inventory}", f"--reports={tmp_path}", *options]
+    errors = subprocess.run(command, cwd=PROJECT, capture_output=True, text=True, check=True).stderr
+    assert ("logins: etcd-0 False" in errors) == logs_in, errors

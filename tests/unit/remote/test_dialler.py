@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import errno
 import pickle
 import socket
 import threading
@@ -31,32 +30,8 @@ from requorum.run.snapshots.source import SnapshotSource
 from requorum.run.unknown import UnreachableHost, as_unreachable
 from tests.ports import free_port
 from tests.unit.builders import healthy, inventory, leaderless, name, names, recovery_marker, stopped
+from tests.unit.remote.fake_network import NO_ROUTE, FakeNetwork
 from tests.unit.remote.loopback_sshd import Sshd, becomes_true
-
-NO_ROUTE = OSError(errno.EHOSTUNREACH, "No route to host")
-
-
-class FakeNetwork:
-    """Holds every dial until `release`."""
-
-    def __init__(self) -> None:
-        self._connect = socket.create_connection
-        self._released = threading.Event()
-        self._error: OSError | None = None
-        self.passes: set[str] = set()
-        """The addresses to which a new dial is not held."""
-
-    def release(self, error: OSError | None = None) -> None:
-        self._error = error
-        self._released.set()
-
-    def connect(self, address: tuple[str, int], timeout: float) -> socket.socket:
-        assert address[0].startswith("127.")
-        if address[0] not in self.passes:
-            assert self._released.wait(60), "the caller has waited for the dial"
-            if self._error:
-                raise self._error
-        return self._connect(address, 30)
 
 
 @pytest.fixture

@@ -41,6 +41,7 @@ class FakeHosts(FakeCluster):
     def connect(self) -> dict[str, Any]:
         dialler = SimpleNamespace(silence=None, is_provisional=False, hand_over_to_survey=lambda: None)
         self.monkeypatch.setattr("requorum.hosts.recovery.run.Dialler", lambda host, silence: dialler)
+        self.monkeypatch.setattr("requorum.remote.early_login.begin", lambda hosts, seconds: None)
         self.monkeypatch.setattr("requorum.hosts.recovery.run.Remote", lambda host, **options: FakeRemote(self, host))
         self.monkeypatch.setattr("requorum.hosts.procedures.inspection.SETTLE_SECONDS", 0)
         return {"etcd": {"hosts": {name: {"address": address_of(name)} for name in NAMES}}}
