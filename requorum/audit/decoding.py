@@ -39,6 +39,17 @@ def _fields(kind: Any) -> list[tuple[str, Any, bool]]:
     ]
 
 
+def _decode_fields(kind: Any, stored: dict[str, Any], where: str, strict: bool) -> Any:
+    values = {}
+    for name, hint, is_required in _fields(kind):
+        value = stored.get(name, MISSING)
+        if hint is str and type(value) is str:  # Most fields are text, and a journal has thousands.
+            values[name] = value
+        elif is_required or value is not MISSING:
+            values[name] = _decode(hint, value, f"{where}.{name}", strict)
+    return kind(**values)
+
+
 def _decode(kind: Any, value: Any, where: str, strict: bool) -> Any:
     if type(value) is kind or (kind is float and type(value) is int):
         if strict and kind in (int, float) and not abs(value) < _LARGEST:
@@ -56,8 +67,7 @@ def _decode(kind: Any, value: Any, where: str, strict: bool) -> Any:
     if origin in (dict, Mapping) and isinstance(value, dict):
         return {key: _decode(arguments[1], item, f"{where}.{key}", strict) for key, item in value.items()}
     if isinstance(kind, type) and is_dataclass(kind) and isinstance(value, dict):
-        read = [(name, hint) for name, hint, is_required in _fields(kind) if is_required or name in value]
-        return kind(**{name: _decode(hint, value.get(name, MISSING), f"{where}.{name}", strict) for name, hint in read})
+        return _decode_fields(kind, value, where, strict)
     is_valid_literal = origin is Literal and value in arguments
     if value is MISSING or (strict and not is_valid_literal):
         raise FieldError(where)

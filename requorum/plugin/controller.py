@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import gc
 import pickle
 import time
 from contextlib import nullcontext, suppress
@@ -494,5 +495,6 @@ class Controller(StepRunner):
                     self._write("\n".join(self._evidence.lines))
         self._evidence.close()
         super().pytest_unconfigure()
+        gc.freeze()  # pytest and Python would otherwise search all objects for garbage, just before the exit.
         if self._refused is not None:
             self._refused.exitstatus = self._last_record.exit

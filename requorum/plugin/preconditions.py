@@ -71,7 +71,7 @@ def require_preconditions(config: pytest.Config) -> None:
     """Fail the current phase if `--preconditions` would fail. What an earlier check has reported is not repeated."""
     run = current_run(config)
     problems = _evaluate(config, run)
-    records = (entry.record for entry in run.journal.entries())
+    records = (entry.record for entry in run.journal.entries(with_commands=False))
     reported = {code for record in records if isinstance(record, PhaseEnded) for code in record.codes}
     require(problem for problem in problems if problem.code not in reported)
     if problems:
@@ -83,7 +83,7 @@ def _evaluate(config: pytest.Config, run: BaseRun) -> list[Problem]:
     check = current_step()
     evaluation = _Evaluation(config)
     with tempfile.TemporaryDirectory(prefix="requorum-") as directory:
-        journal = Journal(Path(directory) / "journal.jsonl")
+        journal = Journal(Path(directory) / "journal.jsonl", syncs_steps=False)
         journal.path.touch()
         try:
             with pytest.MonkeyPatch.context() as patch, redirect_stdout(StringIO()), redirect_stderr(StringIO()):

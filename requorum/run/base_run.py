@@ -118,7 +118,7 @@ class BaseRun(ABC):
         """Create the state that each process has for itself."""
         self._step = StepLocal("")
         self._running: dict[str, str] = {}
-        self.journal = Journal(self.folder / "journal.jsonl")
+        self.journal = Journal(self.folder / "journal.jsonl", syncs_steps=self.changes)
         self.lock: IO[str] | None = None
         self.surveyed_at = time.monotonic()
         self._checkpoints: list[Checkpoint] | None = None

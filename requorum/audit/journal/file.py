@@ -25,6 +25,7 @@ from requorum.audit.journal.records import (
     KINDS,
     ChangeEnded,
     ChangeIntended,
+    CommandRan,
     Confirmed,
     Ended,
     Record,
@@ -35,7 +36,7 @@ from requorum.common.environment_secrets import hide_environment
 from requorum.common.parsing.urls import without_credentials
 from requorum.common.times import journal_time
 
-SYNCED = (Confirmed, ChangeIntended, ChangeEnded, Remembered, StepEnded, Ended)
+SYNCED = (Confirmed, ChangeIntended, ChangeEnded, Remembered, Ended)
 """Records that are synced to disk, with all earlier ones, before `add` returns. Others are written back later."""
 START = "0" * 64
 """The previous hash of the first record."""
@@ -49,6 +50,8 @@ MAX_BYTES = 20_000_000
 """A run does not read a larger file of another run. The journal of a whole recovery has about 2 MB."""
 SITE_PREFIX = "site:"
 """The start of the id of every site step."""
+_COMMAND_LINE = re.compile(rb'{"number":\d+,"at":"[^"]*","pid":\d+,"kind":"%s",' % CommandRan.kind.encode())
+"""The start of a command's line. Those lines are most of a journal, and only the reports need them."""
 _COMMAND_FIELDS = frozenset({"command", "stdout", "stderr", "shown", "detail"})
 _INVALID = (ValueError, KeyError, TypeError, AttributeError, RecursionError)
 """What parsing a line can raise."""
@@ -116,8 +119,10 @@ def _without_site_secrets(fields: dict[str, Any]) -> dict[str, Any]:
 
 
 class Journal:
-    def __init__(self, path: Path) -> None:
+    def __init__(self, path: Path, *, syncs_steps: bool = True) -> None:
+        """`syncs_steps` also syncs the end of each step. A later run needs that only if this one changes hosts."""
         self.path = path
+        self._synced = (*SYNCED, StepEnded) if syncs_steps else SYNCED
         self._end = (0, 0, START)  # file size, record number and hash after this object's last write
         self._only_thread: int | None = None
 
@@ -152,7 +157,7 @@ class Journal:
                 file.write(line)
                 file.flush()
                 end = (os.fstat(file.fileno()).st_size, number + 1, digest)
-                if isinstance(record, SYNCED):
+                if isinstance(record, self._synced):
                     os.fsync(file.fileno())
             self._end = end  # set last, so that after a failed write the end of the file is read again
         except OSError as error:
@@ -184,13 +189,14 @@ class Journal:
         os.ftruncate(fd, 0)
         return 0, START
 
-    def entries(self, *, strict: bool = False) -> Iterator[Entry]:
+    def entries(self, *, strict: bool = False, with_commands: bool = True) -> Iterator[Entry]:
         """Yield the entries, and verify their chain.
 
         A partial last line is ignored. Raises VerificationError at the first line that fails verification.
 
         Args:
             strict: also check the type of each field, and that a partial line can be the start of the next record.
+            with_commands: if false, a command's line is verified as a link of the chain, but is not parsed or yielded.
         """
         previous = START
         with self.path.open("rb") as file:
@@ -202,17 +208,22 @@ class Journal:
                     if strict and not start.startswith(line.rstrip(b"\0")[: len(start)]):  # a power cut leaves zeros
                         raise VerificationError(self.path, index, _FOREIGN)
                     return
-                entry = self._verify_line(line, index, previous, strict)
-                previous = entry.hash
-                yield entry
+                previous = self._verify_link(line, index, previous)
+                if with_commands or not _COMMAND_LINE.match(line):
+                    yield self._parse_line(line, index, strict)
 
-    def _verify_line(self, line: bytes, index: int, previous: str, strict: bool) -> Entry:
+    def _verify_link(self, line: bytes, index: int, previous: str) -> str:
+        """Return the hash of a line, which must be chained to the hash `previous`."""
         body, is_chained, _ = line.rpartition(_CHAIN.encode())
         if not is_chained:
             raise VerificationError(self.path, index, _FOREIGN)
+        expected, digest = _chain_line(body + b"}", previous)
+        if line != expected:
+            raise VerificationError(self.path, index, "the hash chain is broken")
+        return digest
+
+    def _parse_line(self, line: bytes, index: int, strict: bool) -> Entry:
         try:
-            if line != _chain_line(body + b"}", previous)[0]:
-                raise ValueError("the hash chain is broken")
             entry = _parse_entry(json.loads(line), strict=strict)
             if entry.number != index:
                 raise ValueError("the hash chain is broken")
@@ -223,10 +234,11 @@ class Journal:
 
 
 class Tail:
-    """Follow a journal as it grows, without verifying the chain."""
+    """Follow a journal as it grows, without verifying the chain. Commands are left out unless they are asked for."""
 
-    def __init__(self, path: Path) -> None:
+    def __init__(self, path: Path, *, with_commands: bool = False) -> None:
         self._path, self._offset = path, 0
+        self._with_commands = with_commands
 
     def new(self) -> list[Entry]:
         """Return the complete entries added since the last call. Raises JournalError for an invalid line."""
@@ -237,8 +249,9 @@ class Tail:
             data = file.read()
         complete = data[: data.rfind(b"\n") + 1]
         self._offset += len(complete)
+        lines = [line for line in complete.splitlines() if self._with_commands or not _COMMAND_LINE.match(line)]
         try:
-            return [_parse_entry(json.loads(line)) for line in complete.splitlines()]
+            return [_parse_entry(json.loads(line)) for line in lines]
         except _INVALID as error:
             raise JournalError(f"{self._path}: {error}") from error
 

@@ -82,6 +82,8 @@ def find_earlier_runs(own: Path) -> list[Path]:
     # A run whose own directory is gone may still be enclosed in another.
     journals = (*sorted(own.parent.glob(f"*/{EARLIER_RUNS}/*/{JOURNAL}")), *own.parent.glob(f"*/{JOURNAL}"))
     directories = {journal.parent.name: journal.parent for journal in journals}
+    if directories.keys() <= {own.name}:
+        return []
     continued = _list_continued(_try_reading(own))
     incident = []
     next_run = own.name  # It is empty while the runs belong to another incident.

@@ -65,6 +65,13 @@ def _assumed_outages(inventory: Inventory, healthy: HostDiagnosis, reached: Coll
     return outages
 
 
+class _Outages:
+    """The outages that a run assumes. Every step needs them."""
+
+    def __init__(self, run: Run) -> None:
+        self.all = _assumed_outages(run.inventory, run.current_diagnosis, run.reached)
+
+
 def _describe_outage(outage: HostDiagnosis) -> str:
     if outage.verdict is Verdict.LOST:
         return f"Assuming that quorum is lost and {outage.survivor} is the survivor."
@@ -74,7 +81,7 @@ def _describe_outage(outage: HostDiagnosis) -> str:
 def _outages(run: Run, step: Step) -> list[tuple[HostDiagnosis, tuple[str, ...]]]:
     """Return the outages in which a step runs, each with its hosts. Lost quorum asks the most, so it is preferred."""
     outages = []
-    for outage in _assumed_outages(run.inventory, run.current_diagnosis, run.reached):
+    for outage in run.resource(_Outages, _Outages).all:
         verdicts = {Verdict.LOST} if outage.verdict is Verdict.LOST else set(Verdict) - {Verdict.LOST, Verdict.RESTORE}
         with run.assuming(outage):
             if step.when & verdicts and (names := run.hosts(step.on)):

@@ -5,6 +5,7 @@ from __future__ import annotations
 import pickle
 from collections.abc import Callable, Generator, Iterable, Iterator
 from contextlib import contextmanager, suppress
+from functools import cache
 from pathlib import Path
 
 import pytest
@@ -119,12 +120,8 @@ class StepRunner:
         return True if self._is_of_other_deployment(collection_path) else None
 
     def _is_of_other_deployment(self, file: Path) -> bool:
-        folder = file.parent.resolve()
-        for root in (options.RUNBOOK, options.CHECKS):
-            if file.suffix == ".py" and folder.is_relative_to(root):
-                name = str(folder.relative_to(root))
-                return (name if name in IMPLEMENTATIONS else "") != self.cluster.steps_folder
-        return False
+        steps_folder = _find_steps_folder(file.parent, (options.RUNBOOK, options.CHECKS))
+        return file.suffix == ".py" and steps_folder not in (None, self.cluster.steps_folder)
 
     def pytest_generate_tests(self, metafunc: pytest.Metafunc) -> None:
         """Give each step the hosts of its role, if the verdict calls for the step."""
@@ -145,7 +142,7 @@ class StepRunner:
         collected = list(items)
         hostless = [item for item in items if host_of(item) == NOWHERE]
         # This comes first because pytest goes on to order the items even after a refusal.
-        items[:] = [item for item in items if item not in hostless]
+        items[:] = [item for item in items if host_of(item) != NOWHERE]
         if hostless:
             config.hook.pytest_deselected(items=hostless)
         with self._journaling_refusals():
@@ -438,6 +435,17 @@ class StepRunner:
 
 
 _ALL_ARE_STEPS = "Every test in runbook/ and checks/ must be a step."
+
+
+@cache  # Every step asks, and the collection is part of the outage.
+def _find_steps_folder(directory: Path, roots: tuple[Path, ...]) -> str | None:
+    """Return the `steps_folder` of the deployment that a directory belongs to; None if it is in none of the roots."""
+    resolved = directory.resolve()
+    for root in roots:
+        if resolved.is_relative_to(root):
+            name = str(resolved.relative_to(root))
+            return name if name in IMPLEMENTATIONS else ""
+    return None
 
 
 def title_of(item: pytest.Item) -> str:

@@ -130,7 +130,7 @@ def _describe_details(ending: Ending) -> list[str]:
     if run.diagnosis is None:
         return lines
     if run.checks_readiness or (run.mode == "preconditions" and run.acts):
-        counts = Readiness(entry.record for entry in run.journal.entries()).describe_counts()
+        counts = Readiness(entry.record for entry in run.journal.entries(with_commands=False)).describe_counts()
         lines.append(labelled("total", f"preconditions: {counts}"))
     if ending.is_verbose:
         lines += _describe_totals(ending)

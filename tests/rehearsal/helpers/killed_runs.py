@@ -112,7 +112,7 @@ def _wait_for_directory(lab: Lab, before: set[Path], process: subprocess.Popen[b
 
 
 def _wait_for(at: Callable[[list[Entry]], bool], folder: Path, process: subprocess.Popen[bytes], output: Path) -> None:
-    tail, seen = Tail(folder / "journal.jsonl"), list[Entry]()
+    tail, seen = Tail(folder / "journal.jsonl", with_commands=True), list[Entry]()
     end = time.monotonic() + 120
     while not at(seen):
         assert process.poll() is None, f"the run ended before it could be stopped:\n{output.read_text()}"

@@ -9,11 +9,12 @@ import subprocess
 import sys
 from collections.abc import Iterator
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 
 from requorum.audit.journal.file import Journal, JournalError, Tail
-from requorum.audit.journal.records import Noted, Planned, PlannedStep, Record, StepEnded
+from requorum.audit.journal.records import CommandRan, Confirmed, Noted, Planned, PlannedStep, Record, StepEnded
 
 NOTE = Noted("test_fence[etcd-1]", "etcd-1", "ümläut → ☃")
 
@@ -84,8 +85,9 @@ def test_lines_longer_than_the_read_buffer_stay_intact(journal: Journal) -> None
 WRITER = """
 import sys
 from pathlib import Path
+from unittest.mock import Mock
 from requorum.audit.journal.file import Journal
-from requorum.audit.journal.records import Noted
+from requorum.audit.journal.records import CommandRan, Confirmed, Noted
 journal = Journal(Path(sys.argv[1]))
 for n in range(25):
     journal.add(Noted("", sys.argv[2], str(n)))
@@ -247,3 +249,29 @@ def test_tail_rejects_an_invalid_line(journal: Journal, line: bytes) -> None:
     journal.path.write_bytes(line)
     with pytest.raises(JournalError):
         Tail(journal.path).new()
+
+
+COMMAND = CommandRan("", "etcd-1", "uptime", 0, 5, "", "")
+
+
+def test_commands_can_be_left_out_but_still_count_in_the_chain(journal: Journal) -> None:
+    lookalike = note('{"number":1,"at":"","pid":1,"kind":"command",')
+    for record in (COMMAND, lookalike, COMMAND):
+        journal.add(record)
+    assert [(entry.number, entry.record) for entry in journal.entries(with_commands=False)] == [(2, lookalike)]
+    assert [entry.record for entry in Tail(journal.path).new()] == [lookalike]
+    assert Tail(journal.path, with_commands=True).new() == list(journal.entries())
+    journal.path.write_bytes(journal.path.read_bytes().replace(b"uptime", b"reboot"))
+    with pytest.raises(JournalError, match="line 1: the hash chain is broken"):
+        list(journal.entries(with_commands=False))
+
+
+@pytest.mark.parametrize(("syncs_steps", "count"), [(True, 2), (False, 1)])
+def test_a_confirmation_is_synced_even_if_steps_are_not(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, syncs_steps: bool, count: int
+) -> None:
+    monkeypatch.setattr(os, "fsync", sync := Mock())
+    journal = Journal(tmp_path / "journal.jsonl", syncs_steps=syncs_steps)
+    journal.add(ended("one"))
+    journal.add(Confirmed("--confirm", "ada@desk", given=True))
+    assert sync.call_count == count
