@@ -78,7 +78,7 @@ def tally(journal: Journal) -> Tally:
     unfinished: dict[str, PlannedStep] = {}
     earlier: list[RunOutline] = []
     passed_steps = []
-    for entry in journal.entries():
+    for entry in journal.entries(with_commands=False):
         record = entry.record
         log.add(record)
         if isinstance(record, Planned):
