@@ -49,7 +49,11 @@ class EarlyLogin:
         return self._connection.result()
 
     def abandon(self) -> None:
-        self._connection.add_done_callback(lambda login: login.exception() or login.result().close())
+        def close(connection: Future[SshConnection]) -> None:
+            if connection.exception() is None:
+                connection.result().close()
+
+        self._connection.add_done_callback(close)
 
 
 _logins: dict[str, EarlyLogin] = {}
