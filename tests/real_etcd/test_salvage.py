@@ -36,7 +36,7 @@ NOBODY = 65534
 # Python may be installed where that user cannot read it, so the imports come first.
 AS_NOBODY = f"""import os, sys, encodings.ascii
 import requorum.offline.salvage.rebuild, requorum.offline.salvage.local_etcd, requorum.offline.salvage.output
-import requorum.run.history
+import requorum.run.history, requorum.cli.commands, requorum.remote.client
 import requorum.plugin.output.history, requorum.plugin.signals, requorum.etcd.bump, requorum.hosts.launchers.facts.offline
 import requorum.audit.progress_display, requorum.audit.integrity.verify_text
 import requorum.offline.salvage.inspection.output, requorum.offline.salvage.inspection.prediction, encodings.unicode_escape
@@ -214,6 +214,8 @@ def test_without_etcd_the_database_alone_is_offered_with_its_loss(home: Home) ->
     assert refused["codes"] == ["etcd-missing"]
     *_, loss, offer = refused["next"][0].splitlines()
     assert "That loses the last" in loss
+    # That database is from before `auth enable`, which needs a decision of its own.
+    offer = home.run(offer[offer.index("salvage") :])["next"][0].splitlines()[-1]
     found = home.run(offer[offer.index("salvage") :])
     assert found["losses"]
     assert found["bumped"]
@@ -244,6 +246,13 @@ def test_sigterm_leaves_nothing(home: Home) -> None:
         assert process.wait(30) == 2
     assert not Path("/proc", pid.read_text().strip()).exists()
     assert home.files().keys() == {*before, pid}
+
+
+def test_a_trial_does_not_wait_for_the_exit_of_etcd(home: Home) -> None:
+    lingering = home.path / "lingering-etcd"
+    lingering.write_text(f'#!/bin/sh\n{home.path}/etcd "$@"\n[ "$1" = --version ] || exec /bin/sleep 600\n')
+    lingering.chmod(0o755)
+    assert home.run("salvage old.db -o tried.db --etcd ./lingering-etcd")["tried_with"] == home.etcd.version
 
 
 def test_one_of_three_members_may_lack_writes(home: Home) -> None:

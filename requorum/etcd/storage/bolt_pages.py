@@ -132,18 +132,21 @@ class Page:
 
     def items(self) -> list[Item]:
         """Return the flags, key and value of each item of a leaf page."""
-        data, at, room = self.data, HEADER.size, len(self.data)
+        data = self.data
+        size = room = len(data)
+        at = HEADER.size
+        step = LEAF_ITEM.size
         items: list[Item] = []
         for flags, position, key_size, value_size in self._items(LEAF_ITEM):
             start = at + position
             middle = start + key_size
             end = middle + value_size
-            if end > len(data):
-                raise DataError(f"expected an item up to byte {end} of page {self.id}, found {len(data)} bytes")
+            if end > size:
+                raise DataError(f"expected an item up to byte {end} of page {self.id}, found {size} bytes")
             if (room := room - end + start) < 0:
                 raise DataError(f"expected separate items in page {self.id}, found that they overlap")
             items.append((flags, data[start:middle], data[middle:end]))
-            at += LEAF_ITEM.size
+            at += step
         return items
 
     def locate(self, key: bytes) -> tuple[int, bytes] | None:

@@ -23,7 +23,7 @@ MEMBERS, MEMBER_VALUE = b"/members/", b'"conn_url":'
 """Parts of the key and of the value with which a node reports its state."""
 
 _NAMES = (*STALE_KEYS, "initialize", "status")
-may_be_patroni_key = re.compile(rb"%b|/(?:%b)\Z" % (MEMBERS, "|".join(_NAMES).encode())).search
+may_be_patroni_key = re.compile(rb"/(?:members/|(?:%b)\Z)" % ("|".join(_NAMES).encode())).search
 """Matches every key that a `PatroniFinder` can use."""
 _DEFAULTS = {"loop_wait": 10, "retry_timeout": 10, "maximum_lag_on_failover": 1 << 20, "optime": 0}
 _V2_ROOT, _V2_VALUE = "/1", 4

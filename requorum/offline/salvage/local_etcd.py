@@ -12,16 +12,18 @@ import re
 import shutil
 import signal
 import subprocess
+import time
 from collections import deque
 from collections.abc import Iterable
 from contextlib import suppress
+from copy import copy
 from pathlib import Path
 from typing import BinaryIO
 
 from requorum.common import progress
 from requorum.common.problems import Problem
 from requorum.etcd.snapshot import Snapshot
-from requorum.etcd.storage.backend import revision_of, user_key
+from requorum.etcd.storage.backend import read_db, revision_of, user_key
 from requorum.etcd.storage.detach import Plan, plan_detachment
 from requorum.etcd.storage.errors import DataError
 from requorum.etcd.storage.wal.log import Entry
@@ -37,6 +39,8 @@ _REPLAY_SECONDS = 60
 """How long etcd may run, apart from the time that its database and its WAL need."""
 _PEERS = {name: f"unix://{name}:0" for name in PEERS}
 """etcd takes `HOST:PORT` as the name of a socket in its working directory."""
+_DATABASE = "member/snap/db"
+_POLL_SECONDS = 0.05
 _CLIENTS = "unix://clients:0"
 _FATAL = re.compile(r"panic|fatal|C \|")
 _ENVIRONMENT = {"ETCD_UNSUPPORTED_ARCH": "arm64"} if platform.machine() == "aarch64" else {}
@@ -62,6 +66,7 @@ class LocalSandbox(Sandbox):
     def __init__(self, program: str, version: str, advice: Advice) -> None:
         super().__init__("", version, advice)
         self.program = program
+        self._is_trial = False
 
     def verify_snapshot(self, result: Snapshot) -> None:
         """Let etcd load a copy of a database, and raise SnapshotError unless it has that revision and accepts a write.
@@ -69,9 +74,11 @@ class LocalSandbox(Sandbox):
         etcd then deletes every key that it has loaded, which shows the keys that it would serve.
         """
         reason = "It refused a write, or has other keys or revisions."
+        trial = copy(self)
+        trial._is_trial = True
         try:
             with temp_directory() as into, progress.task("Try the snapshot in a sandbox"):
-                self._replay_to(into / RESULT, result, trial_entries(result.consistent_index))
+                trial._replay_to(into / RESULT, result, trial_entries(result.consistent_index))
                 with (into / RESULT).open("rb") as file, suppress(DataError):
                     if has_passed_trial(SnapshotStore(FileImage(file)), result):
                         return
@@ -86,7 +93,7 @@ class LocalSandbox(Sandbox):
 
     def _apply(self, base: Snapshot | None, wal: BinaryIO, log: SandboxLog, seconds: int, to: Path) -> str:
         with temp_directory() as work:
-            database, segment = work / "member/snap/db", work / "member/wal" / SEGMENT
+            database, segment = work / _DATABASE, work / "member/wal" / SEGMENT
             for path in (database, segment):
                 path.parent.mkdir(mode=0o700, parents=True)
             with progress.task("Copy the data to the sandbox"), segment.open("wb") as file:
@@ -96,14 +103,14 @@ class LocalSandbox(Sandbox):
                     os.truncate(database, base.size - base.size % BLOCK)
                     edit_file(database, plan_detachment())
             with progress.task(f"Replay {log.count:,} WAL entries"):
-                errors = self._run(work, _REPLAY_SECONDS + seconds)
+                errors = self._run(work, _REPLAY_SECONDS + seconds, log.sandbox_id)
             if not database.exists():
                 raise self._failure(errors)
             edit_file(database, plan_detachment())  # before 3.5, a restore would keep the sandbox's peer
             shutil.move(database, to)
         return errors
 
-    def _run(self, work: Path, seconds: int) -> str:
+    def _run(self, work: Path, seconds: int, sandbox_id: int) -> str:
         """Run etcd until it has removed itself. Newer versions exit with an error even then."""
         with (work / "log").open("w+", errors="replace") as log:
             etcd = subprocess.Popen(
@@ -116,7 +123,7 @@ class LocalSandbox(Sandbox):
                 start_new_session=True,
             )
             try:
-                code = etcd.wait(seconds)
+                code = _wait_for_removal(etcd, work, sandbox_id, seconds) if self._is_trial else etcd.wait(seconds)
             except subprocess.TimeoutExpired:
                 raise self._failure(f"etcd did not finish within {seconds} s.") from None
             finally:
@@ -127,6 +134,22 @@ class LocalSandbox(Sandbox):
                 raise self._failure("etcd was killed, perhaps for lack of memory.")
             log.seek(0)
             return select_errors(list(deque(log, maxlen=2000)))
+
+
+def _wait_for_removal(etcd: subprocess.Popen[bytes], work: Path, sandbox_id: int, seconds: int) -> int | None:
+    """Wait like `etcd.wait`, but return None as soon as etcd has saved its own removal, which is the last entry.
+
+    etcd waits a second before it exits. A trial does not need that exit, because it discards the database.
+    """
+    deadline = time.monotonic() + seconds
+    while etcd.poll() is None:
+        with suppress(DataError):  # etcd is writing to it
+            if sandbox_id in read_local(work / _DATABASE, read_db()).removed:
+                return None
+        if time.monotonic() > deadline:
+            raise subprocess.TimeoutExpired(etcd.args, seconds)
+        time.sleep(_POLL_SECONDS)
+    return etcd.returncode
 
 
 def has_passed_trial(tried: SnapshotStore, snapshot: Snapshot) -> bool:

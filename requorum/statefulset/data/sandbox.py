@@ -22,7 +22,7 @@ class PodSandbox(LocalSandbox):
         self._host = shell.member
         self._shell = shell
 
-    def _run(self, work: Path, seconds: int) -> str:
+    def _run(self, work: Path, seconds: int, sandbox_id: int) -> str:
         directory = f"{self._shell.work_dir}/sandbox"
         self._shell.run('rm -rf "$1"', directory)
         for database in work.glob("member/snap/db"):

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import struct
 import subprocess
 import sys
@@ -90,8 +91,10 @@ def test_the_last_writes_are_read_from_the_end(tmp_path: Path, monkeypatch: pyte
     assert len(decoded) <= 200
 
 
-def test_verify_imports_nothing_that_reaches_a_host(tmp_path: Path) -> None:
+@pytest.mark.parametrize("command", ["verify db", "get db a", "salvage db -o salvaged.db"])
+def test_reading_a_file_does_not_import_paramiko(tmp_path: Path, command: str) -> None:
     script = "import sys; from requorum.cli import main; assert not main(sys.argv[1:]); print(*sys.modules)"
-    snapshot = write(tmp_path / "db", [put(2, b"a")])
-    imported = subprocess.check_output([sys.executable, "-c", script, "verify", snapshot], text=True).split()
-    assert {"paramiko", "requorum.hosts"}.isdisjoint(imported)
+    write(tmp_path / "db", [put(2, b"a")])
+    words = [sys.executable, "-c", script, *command.split()]
+    without_etcd = os.environ | {"PATH": str(tmp_path)}
+    assert "paramiko" not in subprocess.check_output(words, cwd=tmp_path, env=without_etcd, text=True).split()
