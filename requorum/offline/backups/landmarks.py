@@ -7,9 +7,10 @@ same `create_revision`. That holds after any write, deletion and compaction, but
 from __future__ import annotations
 
 import hashlib
+from itertools import islice
 from pathlib import Path
 
-from requorum.etcd.storage.backend import user_key
+from requorum.etcd.storage.backend import revision_of, user_key
 from requorum.etcd.storage.protobuf import as_varint, varint
 from requorum.offline.backups.database_file import FileImage
 from requorum.offline.backups.format import Landmarks
@@ -17,6 +18,7 @@ from requorum.offline.backups.key_store import SnapshotStore
 
 COUNT = 512
 """About so many keys are described."""
+_FIRST_REVISION = 2
 _CREATE_REVISION_TAG = b"\x10"
 
 
@@ -30,10 +32,17 @@ def read_landmarks(snapshot: Path) -> Landmarks:
     with snapshot.open("rb") as file:
         store = SnapshotStore(FileImage(file))
         up_to = store.db.revision
+        compacted = store.db.compact_revision
         oldest: dict[str, int] = {}
-        for _, _, record in store.records():
-            key, create_revision = read_creation(record)
+        # `etcdctl migrate` leaves out the first revisions, and the writes that have created its keys.
+        is_migrated = not compacted and any(
+            revision_of(name)[0] > _FIRST_REVISION for _, name, _ in islice(store.records(), 1)
+        )
+        for _, name, record in store.records():
+            key, create_revision = _read_creation(record)
             if not 0 < create_revision <= up_to:
+                if create_revision > compacted and not is_migrated and revision_of(name)[0] > max(up_to, compacted):
+                    break  # Each older key has had a record: its creation, or the one that the compaction has kept.
                 continue
             oldest[describe_key(key, create_revision)] = create_revision
             if len(oldest) > 2 * COUNT:
@@ -43,7 +52,7 @@ def read_landmarks(snapshot: Path) -> Landmarks:
     return Landmarks(up_to, " ".join(sorted(oldest, key=oldest.__getitem__)))
 
 
-def read_creation(record: bytes) -> tuple[bytes, int]:
+def _read_creation(record: bytes) -> tuple[bytes, int]:
     """Return a record's key and `create_revision`, which are its first two fields. A deletion has 0 for the second."""
     key = user_key(record)
     after_key = 1 + len(as_varint(len(key))) + len(key)

@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Sequence
-from concurrent.futures import ThreadPoolExecutor
+from concurrent.futures import ThreadPoolExecutor, wait
 from contextlib import ExitStack, closing
 from dataclasses import dataclass
 from datetime import datetime
 from pathlib import Path, PurePosixPath
 from shlex import quote
+from threading import Lock
 
 from requorum.audit.journal.file import Journal
 from requorum.common.parsing.backup_names import SNAPSHOT, SUMS
@@ -56,6 +57,7 @@ class HostJob:
         self._pool = cleanup.enter_context(ThreadPoolExecutor(max_workers=len(inventory.etcd.hosts)))
         self._remotes = open_remotes(inventory, cleanup)
         self._workspaces: dict[str, PurePosixPath] = {}
+        self._opening: dict[str, Lock] = {}
         self._missing: dict[str, str] = {}
         self._planes: dict[str, control_plane.ControlPlaneFiles] = {}
         self._hashed: dict[str, SavedFile] = {}
@@ -74,8 +76,14 @@ class HostJob:
         voters = backup_source.healthy_voters(reached)
         with_v2 = self._may_have_v2_data(voters)
         sources = self._with_space(voters, with_v2)
-        list(self._pool.map(self._save_configuration, [facts.name for facts in reached], reached))
-        source, snapshot = self._save_snapshot(sources)
+        configurations = [self._pool.submit(self._save_configuration, facts.name, facts) for facts in reached]
+        try:
+            source, snapshot = self._save_snapshot(sources)
+        except Exception:
+            wait(configurations)  # They write to the directory that is about to be removed.
+            raise
+        for configuration in configurations:
+            configuration.result()
         needs = self._finish_control_plane(snapshot)
         v2_keys, v2_error = self._save_v2(source) if with_v2 else (0 if source.enables_v2 else None, "")
         if has_alarm(source, CORRUPT):
@@ -132,9 +140,10 @@ class HostJob:
 
     def _paths(self, host: str) -> operations.BackupPaths:
         """Return the locations in a host's workspace, which is created on first use. Raises RemoteError."""
-        if host not in self._workspaces:
-            opened = workspace(self._remotes[host], self._inventory.backup.directory)
-            self._workspaces[host] = self._cleanup.enter_context(opened)
+        with self._opening.setdefault(host, Lock()):
+            if host not in self._workspaces:
+                opened = workspace(self._remotes[host], self._inventory.backup.directory)
+                self._workspaces[host] = self._cleanup.enter_context(opened)
         return operations.BackupPaths(self._workspaces[host], "backup", self._part)
 
     def _apply(self, changes: Iterable[Change]) -> None:

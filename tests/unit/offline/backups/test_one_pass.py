@@ -11,9 +11,10 @@ from pathlib import Path
 import pytest
 
 from requorum.etcd.storage import store_check
+from requorum.etcd.storage.backend import user_key
 from requorum.etcd.storage.protobuf import encode, encode_key_value
 from requorum.etcd.storage.wal.segment import crc32c
-from requorum.offline.backups import key_store
+from requorum.offline.backups import key_store, landmarks
 from requorum.offline.backups.key_store import SnapshotStore
 from requorum.offline.backups.landmarks import describe_key
 from requorum.offline.backups.last_writes import COUNT, read_last_writes
@@ -89,6 +90,19 @@ def test_the_last_writes_are_read_from_the_end(tmp_path: Path, monkeypatch: pyte
     assert [write.revision for write in last.writes] == [*range(699 - COUNT, 698), 700]
     assert last.last_created == describe_key(b"499", 499)
     assert len(decoded) <= 200
+
+
+@pytest.mark.parametrize(("first", "is_migrated"), [(2, False), (9, True)])
+def test_the_oldest_keys_are_read_from_the_start(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, first: int, is_migrated: bool
+) -> None:
+    records = [put(revision, b"%d" % revision) for revision in range(first, 3000)]
+    records.append(put(3000, b"migrated", created=5) if is_migrated else put(3000, b"5", created=5))
+    read = []
+    monkeypatch.setattr(landmarks, "user_key", lambda record: read.append(record) or user_key(record))
+    oldest = landmarks.read_landmarks(write(tmp_path / "db", records))
+    assert describe_key(b"migrated" if is_migrated else b"5", 5) in oldest.keys.split()
+    assert (len(read) == len(records)) is is_migrated
 
 
 @pytest.mark.parametrize("command", ["verify db", "get db a", "salvage db -o salvaged.db"])

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import subprocess
+import threading
 from collections.abc import Callable
 from dataclasses import replace
 from pathlib import Path, PurePosixPath
@@ -15,6 +16,7 @@ from requorum import cli
 from requorum.common.parsing.backup_names import WORKSPACE_PREFIX
 from requorum.etcd.snapshot import Snapshot
 from requorum.hosts.facts.host import HostFacts
+from requorum.hosts.procedures.backup import control_plane
 from requorum.hosts.procedures.backup.hosts import holder_script
 from requorum.hosts.procedures.backup.verification import check_can_spare_member, check_room
 from requorum.offline.backups.encryption import encrypted_blocks
@@ -43,6 +45,26 @@ def test_a_follower_writes_the_snapshot(world: World, capsys: pytest.CaptureFixt
     assert {path.stat().st_mode & 0o077 for path in (backup.directory, *backup.directory.iterdir())} == {0}
     out, err = capsys.readouterr()
     assert (out.splitlines()[0].split(), err) == (["SAVED", str(backup.directory)], "")
+
+
+def test_the_configuration_is_saved_during_the_snapshot(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
+    all_have_begun = threading.Barrier(len(world.hosts) + 1, timeout=60)
+    fetch = FakeRemote.fetch
+    find_files = control_plane.find_files
+
+    def after_the_others(function: Callable[..., object]) -> Callable[..., object]:
+        def call(*arguments: object, **options: object) -> object:
+            if function is find_files or "snapshot.db" in str(arguments[1]):
+                all_have_begun.wait()
+            return function(*arguments, **options)
+
+        return call
+
+    monkeypatch.setattr(FakeRemote, "fetch", after_the_others(fetch))
+    monkeypatch.setattr(control_plane, "find_files", after_the_others(find_files))
+    assert world.back_up() == 0
+    [backup] = world.backups
+    assert sum(name.endswith("-config.tar.gz") for name in backup.manifest.files) == len(world.hosts)
 
 
 def flipped(image: bytes) -> bytes:
