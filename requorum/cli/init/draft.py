@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
 
 from requorum.common.parsing.urls import in_url
+from requorum.etcd.api.responses import Api
 from requorum.inventory import PlainHost, Ssh
 from requorum.inventory.model import Launching
 
@@ -52,6 +54,8 @@ class Draft:
     """Advice for rare setups. It is written at the top of the file, but not printed."""
     has_known_fault: bool = False
     """The host that was read has shown that the cluster may not be healthy."""
+    responses: Mapping[str, Api | None] = field(default_factory=dict, compare=False)
+    """What `health.find_responses` has returned for the hosts that were already read, by address."""
 
     @property
     def hosts(self) -> tuple[DraftHost, ...]:

@@ -12,7 +12,7 @@ from contextlib import closing, suppress
 from dataclasses import dataclass, replace
 
 from requorum.cli.init.draft import Draft, DraftHost
-from requorum.cli.init.health import is_serving
+from requorum.cli.init.health import create_surveyor, find_responses, is_serving
 from requorum.cli.init.launching import LaunchOptions
 from requorum.cli.init.probe import PROBE_SECONDS, Probe, probe, probe_all
 from requorum.cli.init.questions import as_refusal, survey_questions
@@ -30,8 +30,7 @@ from requorum.hosts.survey.discovery.discover import Hints
 from requorum.hosts.survey.histories import read_busy_member
 from requorum.hosts.survey.questions import Questions
 from requorum.hosts.survey.responder import with_own_response
-from requorum.hosts.survey.surveyor import ReprovisionedError, Surveyor, UndiscoveredError
-from requorum.inventory import Backup
+from requorum.hosts.survey.surveyor import ReprovisionedError, UndiscoveredError
 from requorum.inventory.address import address_fault, canonical_address, name_fault
 from requorum.inventory.init_errors import MemberListError
 from requorum.inventory.ssh_config import current_user
@@ -131,7 +130,7 @@ def _read_source(host: DraftHost, unit: str, options: LaunchOptions) -> HostFact
 def _read_facts(host: DraftHost, hints: Hints) -> HostFacts:
     """Return a host's facts, with its data if etcd's member list is missing or in doubt. Raises RemoteError."""
     with closing(Remote(host)) as remote:
-        surveyor = Surveyor({host.name: remote}, str(Backup().directory), hints={host.name: hints})
+        surveyor = create_surveyor({host.name: remote}, {host.name: hints})
         facts = with_own_response(surveyor.read_host(host.name), surveyor.data)
         if facts.api.members is None and facts.has_data:
             return replace(facts, data=surveyor.data(facts))
@@ -374,7 +373,8 @@ def draft_from_host(
         raise _ask(undiscovered, first, unit, options) from None
     except RemoteError as unreadable:
         raise _unreadable_error(unreadable) from None
-    return _draft_and_probe(_ask_unlisted(find_members(facts), first.host, unit, options), first)
+    draft, probes = _draft_and_probe(_ask_unlisted(find_members(facts), first.host, unit, options), first)
+    return replace(draft, responses={first.host.address: find_responses(facts)}), probes
 
 
 def _draft_from_server(first: Probe, unit: str) -> tuple[Draft, dict[str, Probe]] | None:

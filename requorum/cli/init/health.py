@@ -9,6 +9,7 @@ from requorum.cli.init.draft import Draft, DraftHost
 from requorum.cli.init.probe import Probe
 from requorum.common.threads import map_concurrently
 from requorum.etcd.api.responses import Api
+from requorum.hosts.facts.host import PKI_FACTS, HostFacts
 from requorum.hosts.survey.discovery.discover import Hints
 from requorum.hosts.survey.responder import with_own_response
 from requorum.hosts.survey.surveyor import Surveyor
@@ -16,6 +17,11 @@ from requorum.inventory import Backup
 from requorum.k3s.facts import read_server
 from requorum.k3s.settings import SettingsError
 from requorum.remote import Remote, RemoteError
+
+
+def create_surveyor(remotes: Mapping[str, Remote], hints: Mapping[str, Hints]) -> Surveyor:
+    """Return a surveyor that reads only what an inventory is made from."""
+    return Surveyor(remotes, str(Backup().directory), hints=hints, unasked={*PKI_FACTS, "v2"})
 
 
 def is_cluster_healthy(draft: Draft, probes: Mapping[str, Probe]) -> bool:
@@ -36,16 +42,23 @@ def is_serving(api: Api) -> bool:
 
 def _ask_member(host: DraftHost, draft: Draft) -> Api | None:
     """Return the responses of a host's member; None if it cannot be asked, or needs work whatever it responds."""
+    if host.address in draft.responses:
+        return draft.responses[host.address]
     try:
         with closing(Remote(host)) as remote:
             if draft.runtime:
                 server = read_server(remote, draft.runtime, draft.unit)
                 return server.api if server.is_serving else None
             hints = {host.name: Hints(draft.unit, launching=draft.launching | host.launching)}
-            surveyor = Surveyor({host.name: remote}, str(Backup().directory), hints=hints)
+            surveyor = create_surveyor({host.name: remote}, hints)
             facts = with_own_response(surveyor.read_host(host.name), surveyor.data)
     except (RemoteError, SettingsError):
         return None  # The plan says why.
+    return find_responses(facts)
+
+
+def find_responses(facts: HostFacts) -> Api | None:
+    """Return the responses of a host's member; None if it needs work whatever it responds."""
     return facts.api if facts.marker is None and facts.has_data else None
 
 

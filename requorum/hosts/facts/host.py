@@ -397,6 +397,9 @@ FactName = Literal[
 STATIC_FACTS: frozenset[FactName] = frozenset({"certificates", "ca", "v2"})
 """Facts that do not change during a recovery. They are read again only if a step asks for them by name."""
 
+PKI_FACTS: frozenset[FactName] = frozenset({"certificates", "ca"})
+"""Facts that only a diagnosis or a change of certificates needs. They cost a fifth of a survey."""
+
 QUICK_FACTS: frozenset[FactName] = frozenset({"conf", "unit", "process", "mark", "lock", "issuing"})
 """Facts that take milliseconds to read from system files. Their commands run in sequence in one shell."""
 

@@ -178,6 +178,8 @@ class Surveyor:
     """The hosts that a recent run has probed in vain. The survey probes their ports only briefly, until `finish_probe`."""
     searched: dict[str, tuple[str, ...]] = field(default_factory=dict)
     """The directories with etcd's data that a search has found on each host without a member."""
+    unasked: Collection[FactName] = ()
+    """The optional facts that the caller does not use. They keep their placeholders, so no diagnosis may follow."""
     _readers: _Readers = field(default_factory=_Readers, init=False, repr=False, compare=False)
     _peers: dict[str, EtcdConfig] = field(default_factory=dict, init=False, repr=False, compare=False)
     """By host, the settings that can help to discover another host: those from Compose, and those that were observed."""
@@ -371,6 +373,8 @@ class Surveyor:
             raise _as_remote_error(error) from None
         bound = preamble.variables(deployment.conf, deployment.unit, hints.bin_dir, deployment.neighbours)
         batch = self._commands(name, deployment.source, again=False)
+        for fact in self.unasked:
+            del batch[fact]
 
         def parse(outputs: Mapping[str, Output]) -> HostFacts:
             facts = _parse_host(name, outputs, self.platforms, deployment.source)
@@ -708,8 +712,8 @@ def _parse_host(
     def attempt(
         fact: FactName, parse: Callable[[str], Found], placeholder: Found, before: Callable[[HostFacts], Found]
     ) -> Found:
-        if known is not None and fact not in outputs:
-            return before(known)
+        if fact not in outputs:
+            return placeholder if known is None else before(known)
         return answers.attempt(fact, parse, placeholder)
 
     clients = _parse_clients(answers, platforms, known.clients if known else {})

@@ -126,6 +126,13 @@ def test_nothing_is_written_on_the_host() -> None:
     assert lines[:3] == lines[3:]
 
 
+def test_a_command_without_errors_starts_no_program_for_them(tmp_path: Path) -> None:
+    counting = f'base64() {{ echo >> {tmp_path}/encoders; command base64 "$@"; }}\n'
+    script = wire.batch(["echo a", "echo b", "echo c >&2"], mark="M", seconds=10)
+    subprocess.run(["bash", "-c", counting + script], capture_output=True, check=True)
+    assert len((tmp_path / "encoders").read_text().splitlines()) == 4
+
+
 def test_long_batch(remote: Remote) -> None:
     commands = {str(n): f"# {'x' * 10_000}\necho {n}" for n in range(30)}
     assert [output.stdout for output in remote.batch(commands).values()] == [f"{n}\n" for n in range(30)]

@@ -85,8 +85,9 @@ find_unit_identity() {
     [ "${property[DynamicUser]}" != yes ] || return 1
 
     if uid=$(id -u -- "$user" 2> /dev/null); then
-        gid=$(id -g -- "$user")
+        # The primary group comes first.
         groups=$(id -G -- "$user")
+        gid=${groups%% *}
     elif [[ $user != *[!0-9]* ]]; then
         # A numeric ID needs no account.
         uid=$user

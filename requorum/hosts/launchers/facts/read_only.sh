@@ -4,6 +4,8 @@
 # Succeed if nobody is meant to write to a path, which need not exist.
 is_read_only_by_design() {
     local path=$1 real mount_options system_options type mount_point
+    # This is the usual case, which needs no program.
+    [[ -w $path && ! -e /nix/store && ! -e /gnu/store ]] && return 1
     real=$(readlink -m -- "$path")
     # A store is verified by its hashes, so it must not change even where root could write to it.
     [[ $real == /nix/store/* || $real == /gnu/store/* ]] && return 0

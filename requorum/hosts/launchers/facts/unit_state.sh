@@ -32,7 +32,10 @@ inspect_unit_files() {
             EnvironmentFile=*' ('* | EnvironmentFiles=*' ('*)
                 line=${line#*=}
                 # It may be a glob, and may have spaces.
-                mapfile -t matches < <(compgen -G "${line% (*}" | sort)
+                matches=()
+                if [[ ${line% (*} == *[*?[\\]* ]]; then
+                    mapfile -t matches < <(compgen -G "${line% (*}" | sort)
+                fi
                 [ "${#matches[@]}" -gt 0 ] || matches=("${line% (*}")
                 environment_files+=("${matches[@]}")
                 ;;

@@ -21,7 +21,7 @@ from requorum.common.parsing.backup_names import WORKSPACE_PREFIX
 from requorum.common.problems import Problem
 from requorum.common.shell import call, shell_script
 from requorum.etcd.restore import Restore
-from requorum.hosts.facts.host import HostFacts
+from requorum.hosts.facts.host import PKI_FACTS, HostFacts
 from requorum.hosts.facts.marker import RESTORED_PATH, Marker
 from requorum.hosts.facts.shell import CTL
 from requorum.hosts.procedures.backup.rules import healthy_voters
@@ -50,7 +50,7 @@ def survey_hosts(
 ) -> tuple[list[HostFacts], list[RemoteError]]:
     """Return the facts of the hosts that could be read, and the errors of the others. No member's WAL is read."""
     hints = {host.name: Hints.of(host) for host in inventory.etcd.hosts}
-    surveyor = Surveyor(remotes, str(inventory.backup.directory), hints=hints)
+    surveyor = Surveyor(remotes, str(inventory.backup.directory), hints=hints, unasked=PKI_FACTS)
 
     def read(name: str) -> HostFacts | RemoteError:
         try:

@@ -25,6 +25,7 @@ EXPECTED = Path(__file__).parent / "two-hosts-down.txt"
 def run_init(hosts: list[HostFacts | None], monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]) -> str:
     """Run `init --from-host` on the first of these hosts, and return the screen. None is a host that is down."""
     by_address = {f"10.0.0.{10 + number}": facts for number, facts in enumerate(hosts)}
+    surveyed = set()
 
     def probe(host: DraftHost, **_: object) -> Probe:
         if by_address[host.address]:
@@ -32,6 +33,8 @@ def run_init(hosts: list[HostFacts | None], monkeypatch: pytest.MonkeyPatch, cap
         return Probe(host, False, UnreachableError(host.name, expected="a login", found="a timeout", advice="Look."))
 
     def connect(host: DraftHost) -> SimpleNamespace:
+        assert host.address not in surveyed, "a host is surveyed only once"
+        surveyed.add(host.address)
         return SimpleNamespace(facts=by_address[host.address], close=lambda: None)
 
     def create_surveyor(remotes: dict[str, SimpleNamespace], *_: object, **__: object) -> SimpleNamespace:
@@ -42,7 +45,7 @@ def run_init(hosts: list[HostFacts | None], monkeypatch: pytest.MonkeyPatch, cap
     monkeypatch.setattr(from_host, "probe_all", lambda hosts, _: {host.name: probe(host) for host in hosts})
     for module in (from_host, health):
         monkeypatch.setattr(module, "Remote", connect)
-        monkeypatch.setattr(module, "Surveyor", create_surveyor)
+    monkeypatch.setattr(health, "Surveyor", create_surveyor)
     assert main(["init", "--from-host", "root@10.0.0.10", "-o", "prod.yaml"]) == 0
     return capsys.readouterr().out
 

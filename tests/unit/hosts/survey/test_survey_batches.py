@@ -16,7 +16,7 @@ import pytest
 from requorum.etcd.api.responses import parse_list
 from requorum.hosts.clients.flannel.platform import FlannelPlatform
 from requorum.hosts.clients.openshift.platform import OpenShiftPlatform
-from requorum.hosts.facts.host import STATIC_FACTS, HostFacts, commands
+from requorum.hosts.facts.host import PKI_FACTS, STATIC_FACTS, HostFacts, commands
 from requorum.hosts.survey.answers import Answers
 from requorum.hosts.survey.surveyor import Surveyor
 from requorum.remote import UnexpectedOutputError
@@ -58,6 +58,13 @@ def test_one_batch_reads_a_host() -> None:
     facts = Surveyor({name(0): remote}, "/backup").read_host(name(0))  # type: ignore[dict-item]
     assert facts.api.is_healthy
     assert remote.calls == [DISCOVERY, EVERY]
+
+
+def test_unasked_facts_are_not_read() -> None:
+    remote = healthy()
+    facts = Surveyor({name(0): remote}, "/backup", unasked=PKI_FACTS).read_host(name(0))  # type: ignore[dict-item]
+    assert facts.certificates.is_unread
+    assert remote.calls == [DISCOVERY, EVERY - PKI_FACTS]
 
 
 def test_healthy_cluster_takes_one_batch_per_host() -> None:

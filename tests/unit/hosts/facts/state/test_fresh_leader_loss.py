@@ -30,3 +30,18 @@ find_runtime
     api = parse_api(done.stdout, done.stderr)
     assert api.status is not None
     assert (api.is_healthy, api.status.leader) == (is_healthy, later_leader)
+
+
+def test_a_healthy_member_gets_one_linearizable_read(tmp_path: Path) -> None:
+    tools = f"""find_runtime() {{ kind=service; }}
+systemctl() {{ echo ActiveState=active; }}
+ctl() {{
+  echo "$1" >> {tmp_path}/asked
+  [ "$2" != status ] || echo '[{{"Status":{{"raftAppliedIndex":1,"leader":7}}}}]'
+}}
+find_runtime
+"""
+    script = API_AND_HEALTH_COMMAND.replace("\nfind_runtime\n", "\n" + tools, 1)
+    done = subprocess.run(["bash"], input=script, capture_output=True, text=True, check=True)
+    assert "linear=yes" in done.stdout.splitlines()
+    assert (tmp_path / "asked").read_text().split().count("get") == 1
