@@ -44,8 +44,9 @@ def inspect_survivor(cluster: Cluster) -> tuple[list[Problem], str]:
         return [], f"The data of {name} was not compared with its WAL, because its backup is gone."
     accept = flags_for(LossKind.DIFFERENCE, "v3")
     is_accepted = cluster.run.inventory.consent.allows(LossKind.DIFFERENCE, naming=["v3"])
+    size = cluster.survivor.surveyed.machine.data_used
     try:
-        damage = find_damage(cluster.run.remotes[name], database, wal_dir, cluster.survivor.surveyed.machine.data_used)
+        damage = find_damage(cluster.run.remotes[name], database, wal_dir, size, is_copy=True)
     except DataError as error:
         raise UnexpectedOutputError(name, expected=f"all of {database}", found=str(error), advice="Rerun.") from None
     if not damage:

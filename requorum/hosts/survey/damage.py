@@ -6,8 +6,11 @@ That would prolong the outage with large data, which `recovery/survivor_damage.p
 
 from __future__ import annotations
 
+from concurrent.futures import wait
+from contextvars import copy_context
 from dataclasses import replace
 
+from requorum.common.threads import start_daemon
 from requorum.etcd.storage.errors import DataError
 from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.storage import wal_cache
@@ -20,19 +23,27 @@ SMALL_BYTES = 8 << 20
 _ALL_SEGMENTS = 1 << 20
 
 
-def find_damage(remote: Remote, database: str, wal_dir: str, size: int = 0) -> str:
+def find_damage(remote: Remote, database: str, wal_dir: str, size: int = 0, *, is_copy: bool = False) -> str:
     """Fetch a database and its whole WAL, and return what `inspect` finds wrong with the keys; empty if nothing.
 
-    `size` estimates the bytes in the WAL. Raises RemoteError, and DataError if the files do not arrive whole.
+    `size` estimates the bytes in the WAL. With `is_copy`, nothing writes to the database, so both are fetched at once.
+    Raises RemoteError, and DataError if the files do not arrive whole.
     """
     from requorum.offline.salvage.inspection.member import find_database_damage  # slow to import
 
     with temp_directory() as directory:
-        image = fetch_database(remote, database, directory)  # This comes first, so that the WAL has all of its writes.
-        with wal_cache.segments(remote, wal_dir, _ALL_SEGMENTS, size, is_private=True) as (segments, _):
-            if not segments or not image.stat().st_size:  # An empty answer is neither damage nor a confirmation.
-                raise DataError(f"nothing has arrived of {database} or of {wal_dir}")
-            return find_database_damage(image, segments)
+        fetching = start_daemon(copy_context().run, fetch_database, remote, database, directory)
+        if not is_copy:
+            fetching.result()  # This comes first, so that the WAL has all of its writes.
+        try:
+            with wal_cache.segments(remote, wal_dir, _ALL_SEGMENTS, size, is_private=True) as (segments, _):
+                image = fetching.result()
+                if not segments or not image.stat().st_size:  # An empty answer is neither damage nor a confirmation.
+                    raise DataError(f"nothing has arrived of {database} or of {wal_dir}")
+                return find_database_damage(image, segments)
+        except Exception:
+            wait([fetching])  # It still needs its directory, and the journal.
+            raise
 
 
 def needs_early_inspection(facts: HostFacts) -> bool:

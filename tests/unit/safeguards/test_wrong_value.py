@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import tarfile
+import threading
 from dataclasses import replace
 from pathlib import Path
 
@@ -11,6 +12,8 @@ import pytest
 from requorum.common.decisions import UNDECIDED, Decisions
 from requorum.hosts.recovery.fixtures.cluster import Cluster
 from requorum.hosts.recovery.survivor_damage import inspect_survivor
+from requorum.hosts.storage import wal_cache
+from requorum.hosts.survey import damage
 from runbook.test_5_rejoin import unchecked_survivor
 from tests.unit.run.snapshots.snapshot_files import outcome
 from tests.unit.safeguards.deployments import FAKES
@@ -78,6 +81,22 @@ def test_no_host_joins_large_data_with_a_wrong_value(situation, tmp_path, monkey
 )
 def test_hosts_join_large_data_that_is_intact(situation, tmp_path, monkeypatch):
     assert inspect_before_join(situation, tmp_path, monkeypatch) == ([], "")
+
+
+def test_a_backups_database_and_wal_are_fetched_at_once(tmp_path, monkeypatch):
+    both = threading.Barrier(2, timeout=30)
+
+    def meeting(function):
+        def meet_and_call(remote, path, *arguments, **options):
+            if path.startswith("/backup"):
+                both.wait()
+            return function(remote, path, *arguments, **options)
+
+        return meet_and_call
+
+    monkeypatch.setattr(damage, "fetch_database", meeting(damage.fetch_database))
+    monkeypatch.setattr(wal_cache, "segments", meeting(wal_cache.segments))
+    assert inspect_before_join(Situation((stopped(), EMPTIED, EMPTIED)), tmp_path, monkeypatch) == ([], "")
 
 
 def save_member(data: Data, directory: Path) -> None:
