@@ -32,6 +32,7 @@ from requorum.internal import (
     check_reaches_peer,
     inspect_survivor,
     is_survivor_unchecked,
+    read_ahead,
     role,
     save_log,
     seconds_to_load,
@@ -82,13 +83,15 @@ def test_back_up_joiner(host: Host, cluster: Cluster) -> None:
     """As steps 13 and 21, for a host without data. Only its join needs this, so the cluster accepts writes first."""
     backup = cluster.backup.configuration
     with precondition("the host and the survivor can reach each other's peer port"):
-        require(check_reaches_peer(host.etcd, cluster.survivor) + check_reaches_peer(cluster.survivor, host.etcd))
+        check_inbound = read_ahead(lambda: check_reaches_peer(cluster.survivor, host.etcd))
+        require(check_reaches_peer(host.etcd, cluster.survivor) + check_inbound())
     with action("copy the configuration and have the copy fetched") as executor:
         executor.apply(operations.backup.back_up_configuration(host.facts, cluster.backup))
         save_log(executor, host.facts, cluster, "before")
     with postcondition("the copy is intact and belongs to this member"):
+        check_owner = read_ahead(lambda: check_copy_owner(host, backup))
         require(check_copy_intact(host, backup))
-        require(check_copy_owner(host, backup))
+        require(check_owner())
         record_backup(backup, cluster.backup.fetched_copy(host.name, "config"), "the configuration as surveyed")
 
 
@@ -121,15 +124,17 @@ def test_join(host: Host, cluster: Cluster, authority: Authority) -> None:
     """
     survivor = cluster.survivor
     join = Join(host.etcd, cluster, authority)
+    check_certificates = read_ahead(lambda: authority.problems_now(host.etcd))
+    check_accepted = read_ahead(lambda: authority.check_accepted_by(host.etcd, survivor))
     with precondition("etcd is running on the survivor", after=44):
         assert survivor.processes
     # A plan defers these two checks, unless no earlier step could change their result.
     with precondition("the host's certificates are valid", after=None if join.has_final_certificates else 39):
-        require(authority.problems_now(host.etcd))
+        require(check_certificates())
     with precondition(
         "the survivor accepts the host's peer certificate", after=None if join.has_final_certificates else 44
     ):
-        require(authority.check_accepted_by(host.etcd, survivor))
+        require(check_accepted())
     with EarlySnapshot(cluster) as snapshot:
         with action(
             "add the member, configure it, remove its fence, start it, and promote it once it has caught up",
@@ -145,8 +150,9 @@ def test_join(host: Host, cluster: Cluster, authority: Authority) -> None:
         with postcondition("the member serves a linearizable read", otherwise=JOIN_ADVICE):
             wait_until_healthy(host.etcd)
         with postcondition("the member's service or manifest is in place and starts it at boot", otherwise=JOIN_ADVICE):
+            is_enabled = read_ahead(lambda: host.etcd_service.is_enabled)
             assert host.etcd_service.is_running, f"{host.etcd_service.name} is not active."
-            assert host.etcd_service.is_enabled, f"{host.etcd_service.name} is not enabled."
+            assert is_enabled(), f"{host.etcd_service.name} is not enabled."
         if join.needs_comparison:
             with postcondition("the member is in the survivor's cluster and has the same data", otherwise=JOIN_ADVICE):
                 wait_for(lambda: cluster.differing([survivor.name, host.name]), [], timeout=60)

@@ -26,6 +26,7 @@ from requorum.internal import (
     finish_any_restore,
     finish_fetches,
     inventory_cleanup_notes,
+    read_ahead,
     record_snapshot,
     remove_partial_copies,
     save_snapshot,
@@ -38,8 +39,9 @@ from requorum.internal import (
 def test_list_all_members(host: Host, cluster: Cluster) -> None:
     """Give every member the complete member list in its initial-cluster setting."""
     with action("edit initial-cluster") as executor:
+        read_settings = read_ahead(lambda: host.etcd.read_facts("conf"))
         listed = cluster.survivor.read_facts("members")
-        executor.apply(operations.etcd.list_members(host.etcd.read_facts("conf"), listed, cluster.reached))
+        executor.apply(operations.etcd.list_members(read_settings(), listed, cluster.reached))
     with postcondition("initial-cluster lists every member"):
         peer_urls = {url for member in listed.members for url in member.peer_urls}
         assert {url for _, url in host.etcd.conf.initial_cluster} == peer_urls

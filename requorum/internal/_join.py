@@ -16,7 +16,7 @@ from requorum.internal import operations
 from requorum.internal._forced_start import force_copy_again
 from requorum.plugin.steps.assertions import require
 from requorum.plugin.steps.step import note
-from requorum.plugin.steps.waiting import becomes_true, wait_for
+from requorum.plugin.steps.waiting import becomes_true, read_ahead, wait_for
 from requorum.remote import UnexpectedOutputError
 from requorum.run.executor import Executor
 from requorum.run.performance.turns import plan_turn
@@ -45,8 +45,9 @@ class Join:
         if self.etcd.name not in self.cluster.diagnosis.others:  # It was not fenced.
             executor.apply(operations.etcd.stop_failing_pod(self.joiner))
         executor.apply(operations.etcd.clear_leftover_force(self.joiner))
+        read_settings = read_ahead(lambda: self.etcd.read_facts("conf"))
         self.listed = self.cluster.survivor.read_facts("members")
-        executor.apply(operations.etcd.list_members_for_joiner(self.etcd.read_facts("conf"), self.listed))
+        executor.apply(operations.etcd.list_members_for_joiner(read_settings(), self.listed))
         executor.apply(operations.etcd.give_directories(self.joiner))
 
     def unfence(self, executor: Executor) -> None:
