@@ -142,7 +142,7 @@ def test_remove_marker(host: Host, cluster: Cluster) -> None:
         facts = host.etcd.read_facts("mark")
         remove_partial_copies(executor, facts)
         finish_any_restore(executor, facts, cluster)
-        executor.apply(
+        executor.apply_together(
             operations.marker.remove_marker(facts, whole=cluster.ends_complete, reached=cluster.run.all_reached)
         )
     with postcondition("the host has neither a recovery marker nor extracted tools"):

@@ -81,7 +81,7 @@ def test_install_restored_data(cluster: Cluster) -> None:
             return changes + operations.restore.list_members(facts, restoration.settings)
 
         if not restoration.is_started:
-            executor.apply_concurrently(restoration.collect(install))
+            executor.apply_concurrently(restoration.collect(install), together=True)
     with postcondition("every host has the restored data in place"):
         if not restoration.is_started:
             assert restoration.collect(restoration.missing_files) == []
