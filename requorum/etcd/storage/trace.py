@@ -104,7 +104,9 @@ class Trace:
                 if traced_revision - 1 > revision and traced_revision - 1 > compacted:
                     return False  # A revision is missing that was never compacted.
                 for key, put in changes:
-                    seen[hash(key) & _SLOTS] = seen[hash(put) & _SLOTS] = 1
+                    seen[hash(put) & _SLOTS] = 1
+                    if compacted:  # Only then can a later write explain a missing record.
+                        seen[hash(key) & _SLOTS] = 1
                     if put:
                         self.has_match = True
                 traced_revision = revision

@@ -23,7 +23,7 @@ from typing import BinaryIO
 from requorum.common import progress
 from requorum.common.problems import Problem
 from requorum.etcd.snapshot import Snapshot
-from requorum.etcd.storage.backend import read_db, revision_of, user_key
+from requorum.etcd.storage.backend import read_db, user_key
 from requorum.etcd.storage.detach import Plan, plan_detachment
 from requorum.etcd.storage.errors import DataError
 from requorum.etcd.storage.wal.log import Entry
@@ -159,11 +159,11 @@ def has_passed_trial(tried: SnapshotStore, snapshot: Snapshot) -> bool:
     """
     if tried.db.revision != snapshot.revision + 2:
         return False
+    last_revision = tried.db.revision.to_bytes(8, "big")
     deleted = 0
     names_hash = 0
     for _, name, record in tried.records_backwards():
-        revision, is_deletion = revision_of(name)
-        if revision < tried.db.revision or not is_deletion:
+        if name < last_revision or name[17:] != b"t":  # the record before the deletions
             written = KeyValue.of(record)
             if written.mod_revision != snapshot.revision + 1:
                 return False
