@@ -93,11 +93,11 @@ def test_back_up_data(host: Host, cluster: Cluster) -> None:
         begin_bumped_copy(host, cluster)  # Only if step 41.7 will need a large one.
         copy_data_without_quorum(executor, host, cluster)
     with postcondition("the copy contains the WAL and the database, if the member has them"):
+        database = cluster.backup.database(host.facts)
+        read_copied = read_ahead(lambda: read_revision(host, cluster, database) if surveyed else 0)
         require(check_copy_complete(cluster, host.etcd))
-    copied = 0
     with postcondition("the copied database is readable", otherwise=discard_advice(backup)):
-        if surveyed:
-            copied = read_revision(host, cluster, cluster.backup.database(host.facts))
+        copied = read_copied()
     revisions = f"The copy is at revision {copied}. The survey read {surveyed}."
     with postcondition("no quorum has returned and taken writes since the survey"):
         if copied > newest_revision(host, cluster):

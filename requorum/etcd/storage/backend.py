@@ -151,6 +151,17 @@ def read_records(revision: int, leaves: int = 2) -> Generator[list[Range], list[
     return records
 
 
+def read_compact_revision() -> Generator[list[Range], list[bytes], int]:
+    """Read only `Db.compact_revision`, which takes fewer round trips than `read_db`. The protocol is the same."""
+    [head] = yield [(0, HEAD)]
+    reader = Reader(head)
+    revisions = [0]
+    for name in COMPACTION_MARKS:
+        if mark := (yield from reader.locate(b"meta", name)):
+            revisions.append(revision_of(mark[1])[0])
+    return max(revisions)
+
+
 def serve(reader: Generator[list[Range], list[bytes], Value], read: Callable[[list[Range]], list[bytes]]) -> Value:
     """Run a reader, such as `read_db`, with a function that reads ranges in order. Raises what either raises."""
     ranges = next(reader)

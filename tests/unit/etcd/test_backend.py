@@ -11,7 +11,17 @@ from functools import cache
 
 import pytest
 
-from requorum.etcd.storage.backend import Alarm, Db, buckets_of, read_db, read_image, read_record, serve
+from requorum.etcd.storage.backend import (
+    Alarm,
+    Db,
+    buckets_of,
+    read_compact_revision,
+    read_db,
+    read_image,
+    read_record,
+    serve,
+    serve_image,
+)
 from requorum.etcd.storage.bolt_pages import HEAD, Bucket, Item, newest_meta
 from requorum.etcd.storage.bolt_reader import scan
 from requorum.etcd.storage.errors import DataError
@@ -54,6 +64,7 @@ def test_database_matches_what_etcd_reported(version: str, member: str) -> None:
     status = reported["members"][member]["status"]
     assert db.revision == status["header"]["revision"]
     assert db.compact_revision == reported["compacted"]
+    assert serve_image(read_compact_revision(), recorded(version, member)) == reported["compacted"]
     assert db.consistent_index is not None
     assert db.consistent_index <= status["raftIndex"]
     assert db.term == (status["raftTerm"] if version == "3.5.16" else None)

@@ -8,7 +8,7 @@ from requorum.audit.journal.records import Noted
 from requorum.common.problems import Problem
 from requorum.etcd.bump import DatabaseBump
 from requorum.etcd.restore import Restore
-from requorum.etcd.storage.backend import read_db
+from requorum.etcd.storage.backend import read_compact_revision
 from requorum.etcd.storage.data_dir import DataDir
 from requorum.etcd.storage.errors import DataError
 from requorum.hosts.diagnosis.preflight.capacity import database_bytes
@@ -116,15 +116,15 @@ class BumpCheck:
             return 0
         snap = f"{staged_member_dir(self._facts, self._cluster.recovery)}/snap"
         try:
-            db = read_database(self._remote, snap, read_db())
-            if db.compact_revision <= max(self.record.bump, revision_of(self._facts)):
-                raise DataError(f"revision {db.revision}, compacted at {db.compact_revision}")
+            compacted = read_database(self._remote, snap, read_compact_revision())
+            if compacted <= max(self.record.bump, revision_of(self._facts)):
+                raise DataError(f"a compaction at revision {compacted}")
         except DataError as error:
             expected = f"a bumped and compacted database in {snap}"
             raise UnexpectedOutputError(
                 self._facts.name, expected=expected, found=str(error), advice=self.advice
             ) from None
-        return db.compact_revision  # the revision is higher if a lease has expired in the sandbox
+        return compacted  # the revision is higher if a lease has expired in the sandbox
 
     def compare_with_old_data(self, bumped_revision: int) -> tuple[list[Problem], str]:
         """Compare the survivor's keys with the data that was moved aside. The result is that of `compare_with_backup`."""
