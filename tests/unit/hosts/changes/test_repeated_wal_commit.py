@@ -101,6 +101,7 @@ def test_a_former_survivor_joins_with_its_wal_moved_aside(
 
     for phase in ("precondition", "action"):
         monkeypatch.setattr(test_5_rejoin, phase, lambda *_, **__: nullcontext(SimpleNamespace(apply=apply)))
+    monkeypatch.setattr(test_5_rejoin, "read_ahead", lambda read: read)
     etcd = SimpleNamespace(surveyed=surveyed, read_facts=lambda _: replace(surveyed, machine=seen(disk, shell)))
     authority = SimpleNamespace(problems_now=lambda _: [], check_accepted_by=lambda *_: [])
     cluster = SimpleNamespace(
