@@ -214,8 +214,7 @@ def test_without_etcd_the_database_alone_is_offered_with_its_loss(home: Home) ->
     assert refused["codes"] == ["etcd-missing"]
     *_, loss, offer = refused["next"][0].splitlines()
     assert "That loses the last" in loss
-    # That database is from before `auth enable`, which needs a decision of its own.
-    offer = home.run(offer[offer.index("salvage") :])["next"][0].splitlines()[-1]
+    assert "turns authentication OFF" in loss  # That database is from before `auth enable`.
     found = home.run(offer[offer.index("salvage") :])
     assert found["losses"]
     assert found["bumped"]

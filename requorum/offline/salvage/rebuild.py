@@ -22,6 +22,7 @@ from requorum.etcd.snapshot import RESCUE, Snapshot
 from requorum.etcd.storage.backend import read_db
 from requorum.etcd.storage.detach import keeps_old_members, plan_emptying, plan_forgetting_members
 from requorum.etcd.storage.wal.sandbox_log import may_change_data
+from requorum.etcd.storage.wal.stretch import Stretch
 from requorum.etcd.versions import release_of
 from requorum.offline.backups.snapshot_file import SnapshotError, read_local
 from requorum.offline.salvage.advice import Advice
@@ -127,8 +128,12 @@ def _carry_out(
         remedy = f"Install etcd {wrote or 'in the version that the cluster ran'}, or name it with `--etcd PROGRAM`."
         if chosen.base and chosen.base.revision > 1:
             lost = plural(chosen.revision - chosen.base.revision, "revision", grouped=True)
+            alone = advice.command(chosen.base.revision, accept_loss=True)
+            if has_auth(chosen, wrote) and not has_auth(replace(chosen, entries=Stretch()), wrote):
+                lost += ", and turns authentication OFF"
+                alone += f" {Decisions(accept_no_auth=True)}"
             offer = f"Without etcd, the snapshot can only have the database. That loses the last {lost}:"
-            remedy = lines(remedy, offer, command(advice.command(chosen.base.revision, accept_loss=True)))
+            remedy = lines(remedy, offer, command(alone))
         raise SnapshotError(Problem("etcd-missing", "", summary, remedy))
     else:
         require(etcd.check_release(wrote))
