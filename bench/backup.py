@@ -8,10 +8,10 @@ import os
 import shutil
 import sys
 from collections.abc import Sequence
-from dataclasses import asdict
+from dataclasses import asdict, replace
 from pathlib import Path
 
-from bench import command, floor, sizes
+from bench import command, floor, stores, values
 from bench.command import positive, say
 from bench.filled import Filled
 from bench.rounds import Leg, in_turns, median_ratio, settle
@@ -88,8 +88,10 @@ def main(words: Sequence[str]) -> int:
 def _measure(arguments: argparse.Namespace, folder: Path) -> int:
     if not (shutil.which("age") and shutil.which("zstd")):
         raise LabError("the script needs age and zstd; run `apt-get install age zstd`")
-    filled = Filled(Lab.up(Spec(name=arguments.name), say=say), sizes.parse(f"{arguments.megabytes}MB"), say)
-    filled.load(copies_needed=2 + 2 * arguments.rounds)  # SeaweedFS frees the space of removed objects only later.
+    store = replace(stores.parse(f"{arguments.megabytes}MB"), shape="random", value=values.random_value)
+    filled = Filled(Lab.up(Spec(name=arguments.name), say=say), store, say)
+    filled.fill(copies_needed=2 + 2 * arguments.rounds)  # SeaweedFS frees the space of removed objects only later.
+    filled.load()
     (folder / "s3").mkdir()
     rounds = []
     with s3.server(folder / "s3"):

@@ -15,8 +15,14 @@ def read_microseconds(directory: Path) -> int:
     return int(dict(line.split() for line in lines)["usage_usec"])
 
 
+def read_total(groups: Sequence[str]) -> int:
+    """Return the microseconds that these groups have used together."""
+    tree = cgroups.trees()[0]
+    return sum(read_microseconds(tree / group) for group in groups)
+
+
 def of_groups(groups: Sequence[str]) -> Samples:
     """Sample the microseconds that these groups use from now on. `peak(until=...)` then gives the total up to a time."""
     directories = [cgroups.trees()[0] / group for group in groups]
-    before = sum(map(read_microseconds, directories))
+    before = read_total(groups)
     return Samples(lambda: sum(map(read_microseconds, directories)) - before)

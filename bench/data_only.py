@@ -11,7 +11,7 @@ from contextlib import closing
 from pathlib import Path
 from tempfile import mkdtemp
 
-from bench import command, evidence, memory, runbook, sizes, steps
+from bench import command, evidence, memory, runbook, steps, stores
 from bench.command import say
 from bench.rounds import settle
 from lab import Lab, LabError, Spec, state, wait
@@ -63,10 +63,10 @@ def _measure(spec: Spec, arguments: argparse.Namespace, reports: Path) -> list[F
     return rounds
 
 
-def _recover(lab: Lab, size: sizes.Size, reports: Path) -> Figures:
+def _recover(lab: Lab, size: stores.Store, reports: Path) -> Figures:
     """Fill, break, recover and verify the cluster."""
     survivor, *lost = lab.hosts
-    sizes.write(lab, lab.leader(), range(size.keys), sizes.BATCH)
+    stores.write(lab, lab.leader(), size, range(size.keys), stores.BATCH)
     lab.wait_healthy()
     with closing(lab.client(survivor, 30)) as client:
         revision = client.revision()
@@ -101,7 +101,7 @@ def _parser() -> argparse.ArgumentParser:
     )
     parser = command.parser("python -m bench.data_only", text)
     parser.add_argument("--topology", default="supervisord", choices=DATA_ONLY, help="default: supervisord")
-    parser.add_argument("--size", type=sizes.parse, default="200MB", help="the size of the database (default: 200MB)")
+    parser.add_argument("--size", type=stores.parse, default="200MB", help="the size of the database (default: 200MB)")
     return parser
 
 

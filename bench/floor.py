@@ -11,18 +11,12 @@ from lab import Lab
 from lab.spec import Host
 
 SCRIPT = Path(__file__).with_name("floor.sh")
-START_SCRIPT = Path(__file__).with_name("start_floor.sh")
 
 
 def recover(lab: Lab, access: Access, survivor: Host, *, serves_snapshot: bool) -> Timed:
     """Recover the hosts that have power with the bare commands. Raises LabError if they fail."""
     joiners = [host.name for host in lab.hosts if host != survivor and lab.is_on(host)]
     return run_script(lab, SCRIPT, "snapshot" if serves_snapshot else "copy", survivor.name, *joiners, access=access)
-
-
-def start(lab: Lab, access: Access) -> Timed:
-    """Start the stopped members with the bare commands. Raises LabError if they fail."""
-    return run_script(lab, START_SCRIPT, *(host.name for host in lab.hosts), access=access)
 
 
 def run_script(lab: Lab, script: Path, *arguments: str, access: Access | None = None) -> Timed:

@@ -37,7 +37,7 @@ class KubeadmLeg(Leg):
 class Bench:
     """A kubeadm lab with a repeatable failure: the last host survives, and the others lose power and their data.
 
-    Each recovery restores the healthy cluster and breaks it again, for the reason given in `bench.recovery_rounds.Bench`.
+    Each recovery restores the healthy cluster and breaks it again, for the reason given in `bench.recoveries.Recovery`.
     """
 
     def __init__(self, lab: Lab, reports: Path) -> None:

@@ -12,7 +12,7 @@ from lab import Lab, cgroups, machine
 from lab.spec import Host
 
 EVERY = 0.1
-"""Seconds between samples."""
+"""The longest time between samples, in seconds."""
 
 
 class Samples:
@@ -37,9 +37,11 @@ class Samples:
         return max((value for at, value in self.values if since <= at <= until), default=0)
 
     def _poll(self) -> None:
+        began = time.monotonic()
         while not self._ended.is_set():
             self.values.append((time.time(), self._read()))
-            self._ended.wait(EVERY)
+            # A short command often reaches its peak just before it ends, so the first samples are closer together.
+            self._ended.wait(min(EVERY, 0.005 + (time.monotonic() - began) / 50))
 
 
 def of_group(group: str) -> Samples:

@@ -12,14 +12,14 @@ from typing import Generic, TypeVar
 from bench.steps import Spent
 
 IDLE = 0.7
-"""The machine counts as quiet when this share of its processors' time was idle for half a second."""
+"""The machine counts as quiet when this share of its processors' time was idle for a quarter of a second."""
 SETTLE = 20.0
 """The longest wait for a quiet machine, in seconds. The load average is recorded either way."""
 
 
 @dataclass(frozen=True)
 class Leg:
-    """The measurements of one verified recovery. A benchmark adds its own in a subclass."""
+    """The measurements of one verified run. A benchmark adds its own in a subclass."""
 
     seconds: float
     """Until the command ends."""
@@ -61,11 +61,11 @@ def median_ratio(rounds: Sequence[Round[AnyLeg]], figure: str = "seconds") -> fl
     return statistics.median(round_.ratio(figure) for round_ in rounds)
 
 
-def settle() -> float:
-    """Write out the page cache, wait up to SETTLE seconds for a quiet machine, and return the load average."""
+def settle(within: float = SETTLE) -> float:
+    """Write out the page cache, wait up to `within` seconds for a quiet machine, and return the load average."""
     os.sync()  # or a leg would pay for the writes of its preparation
-    deadline = time.monotonic() + SETTLE
-    while _idle_share(0.5) < IDLE and time.monotonic() < deadline:
+    deadline = time.monotonic() + within
+    while time.monotonic() < deadline and _idle_share(0.25) < IDLE:
         pass
     return os.getloadavg()[0]
 

@@ -31,7 +31,6 @@ class Timed:
     cpu: float
     memory: Samples
     output: str
-    cpu_samples: Samples
 
 
 def timed(command: Sequence[str], *, exits: int = 0, folder: Path = PROJECT) -> Timed:
@@ -42,9 +41,10 @@ def timed(command: Sequence[str], *, exits: int = 0, folder: Path = PROJECT) -> 
     # Imitate an operator's shell: drop the variables of any parent pytest, and let Python cache bytecode.
     others = ("PYTEST_", "REQUORUM_RUN", "PYTHONDONTWRITEBYTECODE", "PYTHONUNBUFFERED")
     environment = {name: value for name, value in os.environ.items() if not name.startswith(others)}
+    environment.pop("REQUORUM_FETCH_DIR", None)
     if "--reports" in command:  # What a run fetches is then removed with its reports, and not left in the checkout.
         environment["REQUORUM_FETCH_DIR"] = command[command.index("--reports") + 1]
-    with _own_group() as (group, directory), memory.of_group(group) as samples, cpu.of_groups([group]) as cpu_samples:
+    with _own_group() as (group, directory), memory.of_group(group) as samples:
         enter = f'echo 0 > {shlex.quote(str(directory / "cgroup.procs"))} && exec "$@"'
         began, clock = time.time(), time.monotonic()
         try:
@@ -65,7 +65,7 @@ def timed(command: Sequence[str], *, exits: int = 0, folder: Path = PROJECT) -> 
     if done.returncode != exits:
         output = "\n".join((done.stdout + done.stderr).splitlines()[-40:])
         raise LabError(f"exit code {done.returncode}, {exits} was expected: {' '.join(command)}\n{output}")
-    return Timed(began, seconds, cpu_seconds, samples, done.stdout, cpu_samples)
+    return Timed(began, seconds, cpu_seconds, samples, done.stdout)
 
 
 @contextmanager

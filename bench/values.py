@@ -23,6 +23,11 @@ def hexadecimal_value(number: int) -> bytes:
     return random.Random(number).randbytes(VALUE_BYTES // 2).hex().encode()
 
 
+def small_value(number: int) -> bytes:
+    """Return a value of 16 bytes."""
+    return b"%016d" % number
+
+
 def object_value(number: int) -> bytes:
     """Return the beginning of a made-up pod. As in Kubernetes, the pods of one owner differ in a few fields."""
     chance = random.Random(number)

@@ -3,20 +3,19 @@
 from __future__ import annotations
 
 import json
+import re
+import shlex
 from collections.abc import Callable
 from contextlib import closing
 from dataclasses import dataclass
 from functools import partial
 from itertools import chain
-from pathlib import Path
 
-from bench import cpu, floor, memory, runbook, steps, tail, writes
-from bench.access import Access
-from bench.filled import Filled
+from bench import cpu, floor, memory, steps, tail, writes
 from bench.link import Traffic
-from bench.rounds import Leg, settle
-from bench.steps import Spent
-from bench.timed import PROJECT, Timed, timed
+from bench.rounds import settle
+from bench.timed import Timed
+from bench.trial import CommandLeg, Trial, require
 from bench.writes import acknowledged_at, writing
 from lab import LabError, machine, wait, writer
 from lab.inventory import set_bump_revision
@@ -25,26 +24,31 @@ from lab.spec import Host
 from lab.writer import Write
 from requorum.etcd.bump import MARGIN
 
-EMPTY, DEAD, BUMP, COMPACTED, TAIL, POWER_LOSS = "empty", "dead", "bump", "compacted", "tail", "power-loss"
+BUMP = "bump"
+"""One host survives. The others lose power and come back empty. Requorum bumps the revision."""
+EMPTY = "empty"
+"""The same without a bump, as in all the following cases but COMPACTED."""
+DEAD = "dead"
+"""The lost hosts stay off. The clock starts with the `--lost` command that a refusal has printed."""
+COMPACTED = "compacted"
+"""The data has a compaction and later history, as that of Kubernetes has."""
+TAIL = "tail"
+"""The survivor has uncommitted WAL entries."""
+POWER_LOSS = "power-loss"
+"""The survivor loses power too, under write load."""
 STOPPED = "stopped"
-CASES = {
-    EMPTY: "the lost hosts come back empty",
-    DEAD: "they stay off, and the clock starts with the --lost command that a refusal has printed",
-    BUMP: "as empty, and Requorum bumps the revision, which is turned off in the cases without it",
-    COMPACTED: "as bump, and the data has a compaction and later history, as that of Kubernetes has",
-    TAIL: "as empty, and the survivor has uncommitted WAL entries",
-    POWER_LOSS: "as empty, and the survivor loses power too, under write load",
-    STOPPED: "no host is lost, but etcd is stopped on all of them",
-}
+"""No host is lost, but etcd is stopped on all of them."""
+OTHER_CASES = (EMPTY, DEAD, COMPACTED, TAIL, POWER_LOSS, STOPPED)
 WITH_BUMP = (BUMP, COMPACTED)
 _WITH_TAIL = (TAIL, POWER_LOSS)
 _KUBERNETES_KEY = b"/registry/configmaps/default/bench"
 WRITERS = 8
 """The number of clients at a power loss."""
+_REFUSED = 6
 
 
 @dataclass(frozen=True)
-class RecoveryLeg(Leg):
+class RecoveryLeg(CommandLeg):
     """Adds what a client and the survivor's etcd experienced. Times are in seconds, and sizes in bytes."""
 
     first_write: float
@@ -52,120 +56,93 @@ class RecoveryLeg(Leg):
     """The total length of `gaps`."""
     gaps: tuple[tuple[float, float], ...]
     """The start and the length of each period without writes."""
-    survivor_without_writes: float
-    """The time without writes for a client that uses no other member, and so also waits while the survivor restarts."""
     full_membership: float
     """Until every host with power has acknowledged a write as a voting member."""
     etcd_memory: int
     """The peak anonymous memory of the survivor's etcd."""
-    etcd_memory_serving: int
-    """The same after the first write, so that a peak before the forced start does not hide a later one."""
     data_errors: tuple[str, ...]
     """Lost writes and differences. Only the bare commands may have any, and only after a power loss."""
-    cpu_to_first_write: float
-    """CPU seconds on the control node."""
-    hosts_cpu_to_first_write: float
-    """CPU seconds on all hosts together, including those of etcd."""
-    hosts_cpu: float
-    """The same until the command ends."""
-    traffic_to_first_write: Traffic | None = None
+    traffic: Traffic | None
     """None without a link."""
-    traffic: Traffic | None = None
-
-    @property
-    def total_cpu(self) -> float:
-        """The CPU seconds of the control node and the hosts. Unlike the times, they do not depend on elections."""
-        return self.cpu + self.hosts_cpu
 
 
-class Bench:
-    """A lab with a repeatable failure: one host survives, and the others lose power. See `CASES`.
+def recover(case: str, trial: Trial) -> RecoveryLeg:
+    """Measure one recovery. Raises LabError if it is incomplete, or if its data is wrong."""
+    leg = Recovery(case, trial).measure()
+    may_lose_data = trial.is_peer and case == POWER_LOSS
+    if leg.data_errors and not may_lose_data:
+        raise LabError("the recovered data is wrong:\n" + "\n".join(leg.data_errors[:20]))
+    return leg
+
+
+class Recovery:
+    """A repeatable failure of a lab's cluster, and its repair.
 
     Each recovery starts from the healthy cluster and breaks it again. Restoring a broken state would cut the survivor's
     power too, which is another failure: the survivor then serves no client, and the bare commands lose data.
     """
 
-    def __init__(self, filled: Filled, reports: Path, case: str = EMPTY, access: Access | None = None) -> None:
-        self.lab, self.filled, self.reports, self.case = filled.lab, filled, reports, case
-        self.access = access or Access(self.lab)
+    def __init__(self, case: str, trial: Trial) -> None:
+        self.case, self._trial = case, trial
+        self.lab, self.filled = trial.lab, trial.filled
         self._survivor = self.lab.hosts[0]
         self._members = self.lab.hosts[:1] if case == DEAD else self.lab.hosts
         """The hosts of the recovered cluster."""
 
-    def floor(self) -> RecoveryLeg:
-        """Measure one recovery by the bare commands. Raises LabError if it is incomplete."""
-        self.filled.load(copies_needed=1)
-        is_running = self.case != POWER_LOSS
+    def measure(self) -> RecoveryLeg:
+        trial = self._trial
+        bumps = self.case in WITH_BUMP and not trial.is_peer
+        self.filled.load()
+        # What `auto` does depends on the release, and on which member led.
+        set_bump_revision(trial.access.inventory, bumps)
         earlier = self._break_cluster()
-        recover = partial(floor.recover, self.lab, self.access, self._survivor, serves_snapshot=is_running)
-        if self.case == STOPPED:
-            recover = partial(floor.start, self.lab, self.access)
-        leg = self._measure(earlier, recover, steps.of_script)
-        return _require_data(leg) if is_running else leg
-
-    def runbook(self, project: Path = PROJECT) -> RecoveryLeg:
-        """Measure one recovery by the runbook in `project`. Raises LabError if it is incomplete."""
-        self.filled.load(copies_needed=4)  # the backup and the final snapshot, on the host and on the control node
-        # With `auto`, the bump would depend on which member led.
-        set_bump_revision(self.access.inventory, self.case in WITH_BUMP)
-        earlier = self._break_cluster()
-        printed = runbook.get_refused(self.lab, self.reports, project, self.access) if self.case == DEAD else None
-
-        def recover() -> Timed:
-            if printed:
-                return timed(printed, folder=project)
-            done = runbook.recover(self.lab, self.reports, project, access=self.access)
-            if self.case in _WITH_TAIL:
-                tail.require_kept(done.output)
-            return done
-
-        break_down = partial(steps.of_runbook, self.reports)
-        return _require_data(self._measure(earlier, recover, break_down, bumps=self.case in WITH_BUMP))
-
-    def _measure(
-        self,
-        earlier: list[Write],
-        recover: Callable[[], Timed],
-        break_down: Callable[[Timed], tuple[Spent, ...]],
-        *,
-        bumps: bool = False,
-    ) -> RecoveryLeg:
-        load = settle()
-        hosts_cpu = cpu.of_groups([machine.group(self.lab.record, host) for host in self._members])
-        with hosts_cpu, memory.of_etcd(self.lab, self._survivor) as etcd, writing(self.lab, self._members) as client:
-            done = recover()
+        repair = self._choose_repair()
+        load = settle(trial.quiet_within)
+        groups = [machine.group(self.lab.record, host) for host in self._members]
+        with memory.of_etcd(self.lab, self._survivor) as etcd, writing(self.lab, self._members) as client:
+            cpu_before = cpu.read_total(groups)
+            done = repair()
+            hosts_cpu = (cpu.read_total(groups) - cpu_before) / 1e6
             # The bare commands may end before the client has reached the last member.
             wait.until(
                 lambda: all(acknowledged_at(client, host) for host in self._members),
                 "every member has acknowledged a write",
                 15,
             )
-        times = {host: acknowledged_at(client, host) for host in self._members}
-        gaps = writes.gaps(chain(*times.values()), done.began, done.seconds)
-        survivor_gaps = writes.gaps(times[self._survivor], done.began, done.seconds)
+        if self.case in _WITH_TAIL and not trial.is_peer:
+            tail.require_kept(done.output)
+        times = [acknowledged_at(client, host) for host in self._members]
+        gaps = writes.gaps(chain(*times), done.began, done.seconds)
         _, first_write = gaps[0]
-        if not (serving := etcd.peak(since=done.began + first_write)):
-            raise LabError(f"found no process of etcd.service on {self._survivor.name}")
         return RecoveryLeg(
             seconds=done.seconds,
             cpu=done.cpu,
             memory=done.memory.peak(),
             load=load,
-            spent=steps.with_peaks(break_down(done), "etcd_memory", etcd, done.began),
+            spent=steps.with_peaks(trial.break_down(done), "etcd_memory", etcd, done.began),
+            hosts_cpu=hosts_cpu,
             first_write=first_write,
             without_writes=sum(length for _, length in gaps),
             gaps=gaps,
-            survivor_without_writes=sum(length for _, length in survivor_gaps),
-            full_membership=writes.full_membership(times.values(), done.began),
+            full_membership=writes.full_membership(times, done.began),
             etcd_memory=etcd.peak(),
-            etcd_memory_serving=serving,
             data_errors=self._verify([*earlier, *client.acknowledged], bumps=bumps),
-            cpu_to_first_write=done.cpu_samples.peak(until=done.began + first_write) / 1e6,
-            hosts_cpu_to_first_write=hosts_cpu.peak(until=done.began + first_write) / 1e6,
-            hosts_cpu=hosts_cpu.peak(until=done.began + done.seconds) / 1e6,
-            traffic_to_first_write=self.access.traffic(done.began, done.began + first_write),
-            traffic=self.access.traffic(done.began, done.began + done.seconds),
+            traffic=trial.access.traffic(done.began, done.began + done.seconds),
         )
+
+    def _choose_repair(self) -> Callable[[], Timed]:
+        trial = self._trial
+        if trial.is_peer and self.case == STOPPED:
+            return partial(trial.run_peer_on_hosts, "start")
+        if trial.is_peer:
+            serves_snapshot = self.case != POWER_LOSS
+            return partial(floor.recover, self.lab, trial.access, self._survivor, serves_snapshot=serves_snapshot)
+        if self.case != DEAD:
+            return trial.run_recover
+        refusal = trial.run_recover(exits=_REFUSED).output
+        printed = re.findall(r"requorum (recover .*--lost.+)", refusal)
+        require(bool(printed), "a command with --lost", refusal)
+        return partial(trial.run, *shlex.split(printed[-1]))
 
     def _break_cluster(self) -> list[Write]:
         """Cause the failure, and return the writes that were acknowledged meanwhile."""
@@ -229,8 +206,8 @@ class Bench:
             raise LabError(f"expected {'a' if bumps else 'no'} revision bump, found the revision {revision}")
         # A compaction or a bump changes the original hash, so the members are compared with each other instead.
         has_original_hash = not bumps and self.case != COMPACTED
-        if not has_original_hash and len({self.filled.hash_at(host, revision) for host in hosts}) > 1:
-            raise LabError(f"the members have different hashes at revision {revision}")
+        if not has_original_hash:
+            self.filled.require_equal_hashes(hosts, revision)
 
         def errors(host: Host) -> list[str]:
             with closing(lab.client(host, 30)) as client:
@@ -239,9 +216,3 @@ class Bench:
             return [*differences, *(f"{host.name}: {loss}" for loss in lost)]
 
         return tuple(error for host_errors in in_parallel(errors, hosts) for error in host_errors)
-
-
-def _require_data(leg: RecoveryLeg) -> RecoveryLeg:
-    if leg.data_errors:
-        raise LabError("the recovered data is wrong:\n" + "\n".join(leg.data_errors[:20]))
-    return leg

@@ -1,0 +1,7 @@
+"""`python -m bench`: time Requorum's commands. See `--help`."""
+
+import sys
+
+from bench.main import main
+
+sys.exit(main(sys.argv[1:]))
