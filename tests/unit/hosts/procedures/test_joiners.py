@@ -179,7 +179,7 @@ def test_a_host_without_data_is_backed_up_late_unless_an_approved_plan_says_othe
     hosts = leaderless(0), having(emptied(1)), replace(having(emptied(2)), db_only_revision=2)
     assert examine(*hosts).hosts(Role.PREPARED_LATE) == names(1)
     approved = examine(*hosts).with_request(Request(UNDECIDED))
-    approved.approved_steps, approved._roles = frozenset({f"test_back_up_configuration[{name(1)}]"}), None
+    approved.approved_steps, approved._roles = frozenset({f"test_back_up_configuration[{name(1)}]"}), {}
     assert approved.hosts(Role.PREPARED_LATE) == ()
 
 
