@@ -43,7 +43,7 @@ def main(words: Sequence[str]) -> int:
         tables = render([json.loads(path.read_text(encoding="utf-8")) for path in arguments.results])
         text = with_tables(arguments.page.read_text(encoding="utf-8"), tables)
         arguments.page.write_text(text, encoding="utf-8")
-    except (KeyError, TypeError):
+    except KeyError, TypeError:
         print("bench: every file must come from `python -m bench --out FILE`", file=sys.stderr)
     except (OSError, ValueError) as error:
         print(f"bench: {error}", file=sys.stderr)

@@ -10,7 +10,7 @@ import io
 import tarfile
 from collections.abc import Iterator
 from dataclasses import dataclass
-from datetime import datetime, timezone
+from datetime import UTC, datetime
 from pathlib import Path
 
 from lab.shell import run
@@ -107,7 +107,7 @@ def _certificates(ca: Path, paths: list[Path]) -> list[tuple[int, str, str, Path
     for path in paths:
         fields = _read_fields(path, "-serial", "-enddate", "-subject", "-issuer")
         if fields["issuer"] == wanted:
-            expiry = datetime.strptime(fields["notAfter"], "%b %d %H:%M:%S %Y %Z").replace(tzinfo=timezone.utc)
+            expiry = datetime.strptime(fields["notAfter"], "%b %d %H:%M:%S %Y %Z").replace(tzinfo=UTC)
             signed.append(
                 (int(fields["serial"], 16), f"{expiry:%y%m%d%H%M%SZ}", fields["subject"].partition("CN=")[2], path)
             )

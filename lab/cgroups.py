@@ -64,7 +64,7 @@ def pids(group: str) -> set[int]:
                 process_ids.update(
                     int(word) for word in Path(folder, "cgroup.procs").read_text(encoding="ascii").split()
                 )
-            except (FileNotFoundError, OSError):
+            except FileNotFoundError, OSError:
                 continue  # the group was removed, or is threaded and its root lists the processes
     process_ids.discard(0)
     return process_ids

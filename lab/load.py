@@ -25,7 +25,7 @@ from lab.hosts import LabHosts
 from lab.spec import Host
 from lab.writer import Write, write_numbered
 
-Writes = Generator[Write, None, None]
+Writes = Generator[Write]
 """A client. It never ends by itself, and yields a failed write instead of raising LabError."""
 
 

@@ -6,7 +6,7 @@ import contextlib
 import shlex
 import socket
 import subprocess
-from datetime import datetime, timezone
+from datetime import UTC, datetime
 from pathlib import Path
 
 from lab import cgroups, docker, inotify, kubernetes_programs, mounts, network, wait
@@ -55,7 +55,7 @@ def last_power(record: Record, host: Host) -> str:
 
 def _log_power(record: Record, host: Host, what: str) -> None:
     with open(power_log(record, host), "a", encoding="utf-8") as stream:
-        stream.write(f"{datetime.now(timezone.utc):%Y-%m-%dT%H:%M:%SZ} {what}\n")
+        stream.write(f"{datetime.now(UTC):%Y-%m-%dT%H:%M:%SZ} {what}\n")
 
 
 def group(record: Record, host: Host) -> str:
@@ -192,7 +192,7 @@ def init_pid(record: Record, host: Host) -> int | None:
     for pid in sorted(cgroups.pids(group(record, host))):
         try:
             status = Path(f"/proc/{pid}/status").read_text(encoding="utf-8")
-        except (FileNotFoundError, ProcessLookupError):
+        except FileNotFoundError, ProcessLookupError:
             continue
         for line in status.splitlines():
             words = line.split()
@@ -240,7 +240,7 @@ def listens(record: Record, host: Host, port: int) -> bool:
     for table in ("tcp", "tcp6"):
         try:
             rows += Path(f"/proc/{pid}/net/{table}").read_text(encoding="ascii").splitlines()[1:]
-        except (FileNotFoundError, ProcessLookupError, OSError):
+        except FileNotFoundError, ProcessLookupError, OSError:
             return False  # just powered off
     # proc(5): local address:port in hexadecimal is the second field, the state is the fourth; 0A is LISTEN.
     return any(row.split()[1].endswith(f":{port:04X}") and row.split()[3] == "0A" for row in rows)

@@ -66,7 +66,7 @@ class PoweredHosts(LabHosts):
         def back(host: Host) -> bool:
             try:
                 return machine.boot_id(self.record, host) != before[host]
-            except (LabError, OSError):
+            except LabError, OSError:
                 return False  # between two boots
 
         def wait_for_host(host: Host) -> None:

@@ -95,6 +95,6 @@ def _accepts_writes() -> bool:
         for _ in range(2):
             client.put_object(Bucket=BUCKET, Key="ready", Body=bytes(1 << 20))
             client.delete_object(Bucket=BUCKET, Key="ready")
-    except (BotoCoreError, ClientError):
+    except BotoCoreError, ClientError:
         return False
     return True

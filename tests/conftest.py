@@ -39,7 +39,7 @@ def pytest_sessionstart(session):
         config.stash[_IS_PLAIN_PYTEST] = True
         config.args = ["tests/unit"]
         config.option.markexpr = "quick"
-    # Many single files need no extra. The tier `pythons` runs without it.
+    # Many single files need no extra. The tier `bare` runs without it.
     has_whole_suite = any(os.path.normpath(path) in (".", "tests", "tests/unit") for path in config.args)
     if has_whole_suite and not all(find_spec(module) for module in ("hypothesis", "ansible", "playwright")):
         raise pytest.UsageError('The tests need the `dev` extra. Install it with: pip install ".[dev]"')

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import pytest
 
-TIERS = ("quick", "pythons", "always", "rotating", "on_request")
+TIERS = ("quick", "bare", "always", "rotating", "on_request")
 
 TIER_OF_DIRECTORY = {
     # These tests spend their time in bash, sshd or another Python.

@@ -35,7 +35,7 @@ def _start_of_run(directory: Path, mode: Mode) -> str:
         if directory.is_symlink() or not (directory / JOURNAL).is_file():
             return ""
         first = next(Journal(directory / JOURNAL).entries(strict=True))
-    except (OSError, VerificationError, StopIteration):
+    except OSError, VerificationError, StopIteration:
         return ""
     run = first.record
     return first.at if isinstance(run, Run) and (run.mode, run.run) == (mode, directory.name) else ""

@@ -9,7 +9,7 @@ import sys
 from collections.abc import Sequence
 from contextlib import ExitStack
 from dataclasses import asdict, replace
-from datetime import datetime, timezone
+from datetime import UTC, datetime
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -252,7 +252,7 @@ def _report(args: argparse.Namespace, made: Rebuilt, etcd_version: str, highest:
 
     chosen, result = made.chosen, made.database
     # `snapshot restore` adds the amount to the revision of the last record.
-    bump = 0 if made.bump else choose_amount(result.last_record, highest, datetime.now(timezone.utc))
+    bump = 0 if made.bump else choose_amount(result.last_record, highest, datetime.now(UTC))
     message = f"{args.output} has {plural(result.key_count, 'key')} at revision {result.revision}."
     base, warnings = chosen.base.label if chosen.base else "", [*notes, *chosen.notes]
     rescued, listing = summarize(chosen.rescue) if chosen.rescue else None, args.document["uncertain_file"]

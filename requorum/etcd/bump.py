@@ -11,8 +11,8 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import dataclass
-from datetime import datetime, timezone
-from enum import Enum
+from datetime import UTC, datetime
+from enum import StrEnum
 
 from requorum.common.problems import Problem
 from requorum.common.wording import WithoutBump
@@ -22,14 +22,14 @@ MARGIN = 1_000_000_000
 
 REVISIONS_PER_SECOND = 100_000
 """This keeps revisions below 10**14 until 2057. Lua clients, such as APISIX, print no more digits."""
-_EPOCH = datetime(2026, 1, 1, tzinfo=timezone.utc)
+_EPOCH = datetime(2026, 1, 1, tzinfo=UTC)
 _MAX_CLOCK_REVISION = 2**52
 """JSON clients round numbers above 2**53. Not even a wrong clock may lead there."""
 
 _CLIENTS = "every client that watches etcd or caches its keys by revision"
 
 
-class Reason(str, Enum):
+class Reason(StrEnum):
     """Why the revision is not bumped."""
 
     NOTHING_LOST = "nothing-lost"

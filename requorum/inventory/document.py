@@ -106,7 +106,7 @@ def _documents(path: Path, text: str) -> list[yaml.Node]:
         return _with_content(loader)
     except yaml.MarkedYAMLError as error:
         raise _syntax_error(path, text, error, _open_bracket(loader, text)) from None
-    except (ValueError, OverflowError):  # PyYAML raises these for escapes and directives with out-of-range numbers
+    except ValueError, OverflowError:  # PyYAML raises these for escapes and directives with out-of-range numbers
         raise _file_error(
             path, "YAML", "an escape or a directive with an out-of-range number", "remove it", loader.line + 1
         ) from None

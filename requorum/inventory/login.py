@@ -119,7 +119,7 @@ def _has_private_key(data: bytes) -> bool:
             load(data, password=None)
         except ValueError:
             continue
-        except (TypeError, UnsupportedAlgorithm):
+        except TypeError, UnsupportedAlgorithm:
             return True  # encrypted, or a type that only the agent can use (a security key)
         return True
     return False

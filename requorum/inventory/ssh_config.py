@@ -63,7 +63,7 @@ def current_user() -> str:
     """Return the current user's name, or the uid if it has none (`docker run -u 1234`)."""
     try:
         return getpass.getuser()
-    except (KeyError, OSError):  # OSError from Python 3.13 on
+    except OSError:
         return str(os.getuid())
 
 

@@ -304,7 +304,7 @@ def _parse_start(values: Mapping[str, str]) -> float:
     """Return `Server.etcd_started_at` for a process that is running."""
     try:
         return int(values["clock"]) - int(values["etcd_age"])
-    except (KeyError, ValueError):
+    except KeyError, ValueError:
         return math.inf
 
 
@@ -350,7 +350,7 @@ def _with_answers(server: Server, output: str) -> Server:
         status = parse_status(f'[{{"Status": {answers["status"]}}}]') if "status" in answers else None
         members = parse_list(answers["list"]) if "list" in answers else None
         keys = [base64.b64decode(entry["key"]) for entry in json.loads(answers.get("read", "{}")).get("kvs", ())]
-    except (ValueError, KeyError):
+    except ValueError, KeyError:
         return replace(server, api=replace(_UNASKED, error="its answer is not the expected JSON"))
     # Under NOSPACE, a k3s that has restarted exits again within seconds. It serves too briefly to be read.
     is_looping = server.unit_state in ("activating", "restarting") and status and NOSPACE in "".join(status.errors)

@@ -9,7 +9,7 @@ from __future__ import annotations
 import re
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
-from datetime import datetime, timezone
+from datetime import UTC, datetime
 from functools import cached_property
 from itertools import chain, filterfalse
 
@@ -552,7 +552,7 @@ class Judge:
         refuse_if(findings.check_joiner(target, (), snapshot.size))
         highest = max((copy.inspection.revision or 0 for copy in self.copies.members), default=0)
         # The revision must not go back, and a reset by k3s does not bump it.
-        bumps = self._bumps and not given.is_bumped_above(highest, datetime.now(timezone.utc))
+        bumps = self._bumps and not given.is_bumped_above(highest, datetime.now(UTC))
         salvage = restoring.prepare_given(given, self.inventory.backup.identities, bumps=bumps)
         work = Work(
             kept=(target.name,),

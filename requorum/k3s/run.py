@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from contextlib import ExitStack
 from dataclasses import dataclass, field, replace
-from enum import Enum
+from enum import StrEnum
 from functools import partial
 from pathlib import Path
 
@@ -32,7 +32,7 @@ from requorum.run.performance.assessment import add_performance, measure_perform
 from requorum.run.roles import CONTROL_NODE
 
 
-class On(str, Enum):
+class On(StrEnum):
     """The roles of the steps and checks."""
 
     CONTROL_NODE = CONTROL_NODE

@@ -358,7 +358,7 @@ def _merge_configs(texts: Mapping[str, str]) -> dict[str, list[str]]:
     for path, text in texts.items():
         try:
             document = bounded_yaml.load(text) or {}
-        except (yaml.YAMLError, ValueError):
+        except yaml.YAMLError, ValueError:
             document = None
         if not isinstance(document, dict):
             raise SettingsError(f"{path} is not a valid YAML mapping.")

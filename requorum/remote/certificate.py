@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import base64
-from datetime import datetime, timezone
+from datetime import UTC, datetime
 
 import paramiko
 from cryptography.exceptions import UnsupportedAlgorithm
@@ -49,7 +49,7 @@ def parse(blob: bytes) -> SSHCertificate | None:
         return None
     try:
         identity = load_ssh_public_identity(as_line(blob).encode())
-    except (ValueError, UnsupportedAlgorithm):
+    except ValueError, UnsupportedAlgorithm:
         return None
     return identity if isinstance(identity, SSHCertificate) else None
 
@@ -62,11 +62,11 @@ def plain_key(blob: bytes) -> bytes:
 
 def validity_fault(certificate: SSHCertificate) -> str:
     """Return why the certificate is not valid now by the control node's clock, or "" if it is."""
-    now = datetime.now(timezone.utc).timestamp()
+    now = datetime.now(UTC).timestamp()
     if now < certificate.valid_after:
         return f"is not valid before {_time(certificate.valid_after)}"
     return f"expired on {_time(certificate.valid_before)}" if now >= certificate.valid_before else ""
 
 
 def _time(seconds: int) -> str:
-    return datetime.fromtimestamp(min(seconds, 2**37), timezone.utc).strftime("%Y-%m-%d %H:%M:%S UTC")
+    return datetime.fromtimestamp(min(seconds, 2**37), UTC).strftime("%Y-%m-%d %H:%M:%S UTC")

@@ -112,7 +112,7 @@ def _start_time_from_ps(pid: int) -> str:
     environment = {**os.environ, "LC_ALL": "C", "TZ": "UTC0"}
     try:
         result = subprocess.run(command, env=environment, capture_output=True, text=True, timeout=10, check=False)
-    except (OSError, subprocess.TimeoutExpired):
+    except OSError, subprocess.TimeoutExpired:
         return ""
     state, _, started = result.stdout.strip().partition(" ")
     return "" if state.startswith("Z") else "-".join(started.split())

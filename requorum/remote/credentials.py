@@ -110,7 +110,7 @@ def ask(prompt: str) -> Secret:
     """Read one line from the terminal without echo. Raises CredentialsError on Ctrl-C or Ctrl-D."""
     try:
         return Secret(os.fsencode(getpass.getpass(prompt)))
-    except (EOFError, KeyboardInterrupt):
+    except EOFError, KeyboardInterrupt:
         reason = "The prompt was cancelled."
     except UnicodeError:
         reason = "The input is not valid in the terminal's encoding. Check LANG and LC_ALL."

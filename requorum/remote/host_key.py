@@ -167,7 +167,7 @@ def verify(endpoint: Endpoint, key: paramiko.PKey, known: KnownKeys) -> None:
 def _authority(parsed: SSHCertificate) -> bytes | None:
     try:
         return certificate.as_blob(parsed.signature_key())
-    except (ValueError, UnsupportedAlgorithm):
+    except ValueError, UnsupportedAlgorithm:
         return None
 
 
@@ -179,7 +179,7 @@ def _certificate_fault(endpoint: Endpoint, parsed: SSHCertificate, blob: bytes, 
         return f"is signed by an authority{signer} that is not trusted for this host"
     try:
         parsed.verify_cert_signature()
-    except (InvalidSignature, ValueError, UnsupportedAlgorithm):
+    except InvalidSignature, ValueError, UnsupportedAlgorithm:
         return "has an invalid signature"
     # The authority's key is followed by the signature, which begins with its algorithm.
     algorithm = certificate.key_type(paramiko.Message(blob.rpartition(authority)[2]).get_binary())

@@ -119,7 +119,7 @@ def unlock(file: Path, passphrase: Secret) -> bool:
     """Keep the passphrase for this run if it decrypts the key file, and return whether it does."""
     try:
         _decode(_read(file), passphrase)
-    except (OSError, TypeError, ValueError, UnsupportedAlgorithm):
+    except OSError, TypeError, ValueError, UnsupportedAlgorithm:
         return False
     credentials.current().passphrases[file] = passphrase
     return True

@@ -81,7 +81,7 @@ def _read_request(paragraph: str, current: Request) -> Request | None:
         parser.add_argument(option.flag, **option.settings)
     try:
         given, _ = parser.parse_known_args(shlex.split(arguments))
-    except (argparse.ArgumentError, ValueError):
+    except argparse.ArgumentError, ValueError:
         return None  # It only names a flag, without its value.
     if given.abort or given.from_revision or given.from_backup:
         return None

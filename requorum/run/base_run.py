@@ -11,7 +11,7 @@ from abc import ABC, abstractmethod
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import KW_ONLY, dataclass, field, fields
-from datetime import datetime, timezone
+from datetime import UTC, datetime
 from importlib.metadata import version
 from pathlib import Path
 from typing import IO, Any, TypeVar
@@ -104,7 +104,7 @@ class BaseRun(ABC):
     ) -> SomeRun:
         """Create a run with its own directory under `reports`, named after the UTC time. Raises OSError."""
         parent = reports / inventory.cluster
-        stamp = datetime.now(timezone.utc).strftime(NAME_FORMAT)
+        stamp = datetime.now(UTC).strftime(NAME_FORMAT)
         for name in (stamp, *(f"{stamp}-{n}" for n in range(2, 100))):
             try:
                 (parent / name).mkdir(parents=True, mode=0o700)

@@ -6,9 +6,7 @@ import hashlib
 from abc import ABC, abstractmethod
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
-from typing import Any, ClassVar, Generic, Protocol
-
-from typing_extensions import TypeVar
+from typing import Any, ClassVar, Generic, Protocol, TypeVar
 
 from requorum.remote.recording import recorded_errors
 from requorum.remote.result import Result

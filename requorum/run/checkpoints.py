@@ -45,7 +45,7 @@ def take_checkpoint(
         return None
     try:
         latest = read_status(serving[0].voter.name)
-    except (RemoteError, ValueError):
+    except RemoteError, ValueError:
         return None
     statuses = [latest, *(member.status for member in serving)]
     if len({(status.cluster_id, status.leader) for status in statuses}) > 1:

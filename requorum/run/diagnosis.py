@@ -4,9 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 from dataclasses import dataclass, field, replace
-from typing import TypeVar
-
-from typing_extensions import Self
+from typing import Self, TypeVar
 
 from requorum.common.problems import Problem
 from requorum.etcd.bump import Bump, DatabaseBump

@@ -58,7 +58,7 @@ def examine_upgrade(members: Mapping[str, ServingMember | None]) -> UpgradeFindi
         try:
             obstacles = read_member_obstacles(older[name])
             return replace(obstacles, has_v2_data=_has_v2_data(older[name]))
-        except (DataError, RemoteError, ValueError):
+        except DataError, RemoteError, ValueError:
             unread.add(name)
             return obstacles
 

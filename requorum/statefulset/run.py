@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from contextlib import ExitStack, closing
 from dataclasses import dataclass, field
-from enum import Enum
+from enum import StrEnum
 from functools import cached_property
 from pathlib import Path
 
@@ -34,7 +34,7 @@ from requorum.statefulset.rules.work import Work
 from requorum.statefulset.undelete.facts import PodKeys
 
 
-class On(str, Enum):
+class On(StrEnum):
     """The roles of a StatefulSet's steps. Those that end in `_ONCE` select the control node, if there is such work."""
 
     CONTROL_NODE = CONTROL_NODE

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from datetime import datetime, timedelta, timezone
+from datetime import UTC, datetime, timedelta
 from ipaddress import ip_address
 
 from cryptography import x509
@@ -20,7 +20,7 @@ NEW_KEY = {
 def issue(key, ca_key, days=9):
     """Return a certificate in PEM without an authority key ID, which Go omits if subject and issuer are equal."""
     is_ca = key is ca_key
-    begins = datetime.now(timezone.utc) - timedelta(days=2)
+    begins = datetime.now(UTC) - timedelta(days=2)
     builder = x509.CertificateBuilder(
         SUBJECT, SUBJECT, key.public_key(), x509.random_serial_number(), begins, begins + timedelta(days)
     )

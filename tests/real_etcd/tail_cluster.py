@@ -77,7 +77,7 @@ class Client:
             self._connection.request("POST", f"{self._api}/{path}", json.dumps(body))
             answer = self._connection.getresponse()
             text = answer.read()
-        except (OSError, http.client.HTTPException):
+        except OSError, http.client.HTTPException:
             self._connection.close()
             raise
         if answer.status != 200:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import subprocess
 from collections import Counter
 from collections.abc import Sequence
-from datetime import datetime, timezone
+from datetime import UTC, datetime
 from pathlib import Path
 
 from tests.real_etcd.tail_host import NOTHING, PREDICTED, REFUSED, UNLIKE
@@ -27,7 +27,7 @@ class Results:
 
     def page(self) -> str:
         head = "# Results of the WAL tests\n\nWritten by `tox -e tail`; tests/README.md says what is tested and why."
-        day = f"{datetime.now(timezone.utc):%Y-%m-%d}"
+        day = f"{datetime.now(UTC):%Y-%m-%d}"
         versions = ", ".join(sorted(self._versions))
         of = f"{day}, commit {self._code}; etcd {versions}; seed {self._seed}."
         return f"{head}\n{of}\n\n" + "\n".join(self.tables.values())
@@ -84,7 +84,7 @@ def _code() -> str:
     try:
         edited = _git("status", "--porcelain", "--", *CODE)
         return _git("rev-parse", "--short", "HEAD") + (", with uncommitted edits" if edited else "")
-    except (OSError, subprocess.CalledProcessError):
+    except OSError, subprocess.CalledProcessError:
         return "none"
 
 

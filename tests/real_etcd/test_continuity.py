@@ -8,7 +8,7 @@ import subprocess
 from collections.abc import Iterator
 from contextlib import ExitStack
 from dataclasses import dataclass, replace
-from datetime import datetime, timezone
+from datetime import UTC, datetime
 from functools import partial
 from pathlib import Path
 from typing import cast
@@ -42,7 +42,7 @@ class Site:
         part.mkdir(parents=True)
         path = part / "snapshot.db"
         snapshot = save(self.member, path)
-        taken_at = datetime.fromtimestamp(len(list(self.folder.iterdir())), timezone.utc)
+        taken_at = datetime.fromtimestamp(len(list(self.folder.iterdir())), UTC)
         files = {path.name: SavedFile.of(path)}
         manifest = Manifest("prod", "c1", taken_at, "a", "", snapshot.revision, snapshot.key_count, files)
         manifest = replace(manifest, landmarks=read_landmarks(path), last_writes=read_last_writes(path))

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import subprocess
-from datetime import datetime, timedelta, timezone
+from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
 import pytest
@@ -19,7 +19,7 @@ from tests.unit.made_certificates import KEYS, certificate
 
 def write_files(directory: Path, prefix: str, issuer: str, days: int = 9) -> dict[str, str]:
     """Write the files of one port, and return their settings."""
-    begins = datetime.now(timezone.utc) - timedelta(days=1)
+    begins = datetime.now(UTC) - timedelta(days=1)
     contents = {
         "cert-file": certificate("leaf", issuer, ["127.0.0.1"], begins=begins, days=days),
         "key-file": KEYS["leaf"].private_bytes(Encoding.PEM, PrivateFormat.TraditionalOpenSSL, NoEncryption()),

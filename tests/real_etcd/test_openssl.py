@@ -10,7 +10,7 @@ import shlex
 import shutil
 import socket
 import subprocess
-from datetime import datetime, timedelta, timezone
+from datetime import UTC, datetime, timedelta
 
 import pytest
 from cryptography import x509
@@ -49,7 +49,7 @@ def ca_certificate(name, key, issuer, issuer_key, days):
     def named(text):
         return x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, text)])
 
-    begins = datetime.now(timezone.utc) - timedelta(days=2)
+    begins = datetime.now(UTC) - timedelta(days=2)
     builder = x509.CertificateBuilder(
         named(issuer), named(name), key.public_key(), x509.random_serial_number(), begins, begins + timedelta(days)
     ).add_extension(x509.BasicConstraints(ca=True, path_length=None), critical=True)

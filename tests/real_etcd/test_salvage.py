@@ -14,7 +14,7 @@ import tempfile
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
-from datetime import datetime, timezone
+from datetime import UTC, datetime
 from functools import partial
 from pathlib import Path
 from types import SimpleNamespace
@@ -197,10 +197,10 @@ def test_the_data_of_k3s_gets_its_own_restore(home: Home, tmp_path: Path) -> Non
 
 
 def test_inspect_advises_a_bump_that_follows_the_time(home: Home) -> None:
-    earliest = revision_by_clock(datetime.now(timezone.utc))
+    earliest = revision_by_clock(datetime.now(UTC))
     *_, flag, amount, mark = home.run("inspect old.db")["next"][0].split()
     assert (flag, mark) == ("--bump-revision", "--mark-compacted")
-    assert earliest <= int(amount) <= revision_by_clock(datetime.now(timezone.utc))
+    assert earliest <= int(amount) <= revision_by_clock(datetime.now(UTC))
 
 
 def test_only_a_replay_needs_etcd(home: Home) -> None:

@@ -54,7 +54,7 @@ def pytest_runtest_setup(item: pytest.Item) -> None:
 
 
 @pytest.hookimpl(wrapper=True)
-def pytest_runtest_call(item: pytest.Function) -> Generator[None, None, None]:
+def pytest_runtest_call(item: pytest.Function) -> Generator[None]:
     """Fail a rehearsal that ends with a healthy cluster, if `explain` finds a current fault in a member's log.
 
     Also fail one whose marker `follows` does not name exactly the codes whose advice it has followed.

@@ -7,7 +7,7 @@ import os
 import subprocess
 import sys
 import tracemalloc
-from datetime import datetime, timedelta, timezone
+from datetime import UTC, datetime, timedelta
 from types import SimpleNamespace
 
 import pytest
@@ -80,7 +80,7 @@ def test_a_large_file_passes_in_bounded_memory(s3_url: S3Url) -> None:
 
 def test_monthly_backups_outlast_their_successors(s3_url: S3Url, monkeypatch: pytest.MonkeyPatch) -> None:
     def back_up_on(month: int, day: int) -> list[str]:
-        now = datetime(2021, month, day, tzinfo=timezone.utc)
+        now = datetime(2021, month, day, tzinfo=UTC)
         monkeypatch.setattr(base, "datetime", SimpleNamespace(now=lambda _: now))
         store = open_backups(s3_url, "prod")
         assert prune(store, save(s3_url), Retention(monthly=2)).warnings == []

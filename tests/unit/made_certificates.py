@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import base64
 from collections.abc import Iterable
-from datetime import datetime, timedelta, timezone
+from datetime import UTC, datetime, timedelta
 from ipaddress import ip_address
 
 from cryptography import x509
@@ -16,7 +16,7 @@ from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 from requorum.etcd.tls.certificates import CertificateFile, Certificates
 from tests.unit.builders import machine
 
-NOW = datetime.fromtimestamp(machine(0).clock, timezone.utc)
+NOW = datetime.fromtimestamp(machine(0).clock, UTC)
 """The clock of the hosts in `builders`."""
 BOTH = (ExtendedKeyUsageOID.SERVER_AUTH, ExtendedKeyUsageOID.CLIENT_AUTH)
 KEYS = {one: generate_private_key(SECP256R1()) for one in ("ca", "other", "leaf")}

@@ -324,7 +324,7 @@ def _check_summary(data: bytes, verification: Verification) -> None:
         records, head, code, outcome = (summary[key] for key in ("journal_records", "journal_head", "exit", "class"))
         if type(records) is not int or records < 0:
             raise ValueError
-    except (ValueError, KeyError, TypeError, RecursionError):
+    except ValueError, KeyError, TypeError, RecursionError:
         verification.add("changed", SUMMARY, "it is not a valid summary")
         return
     if records > journal.records or (code is not None and records != journal.records):

@@ -15,7 +15,7 @@ import threading
 from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import asdict, dataclass, replace
-from datetime import datetime, timezone
+from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any
 
@@ -88,7 +88,7 @@ class Entry:
 
 def utc_now() -> str:
     """Return the current UTC time in ISO 8601, with microseconds and a final Z."""
-    return journal_time(datetime.now(timezone.utc))
+    return journal_time(datetime.now(UTC))
 
 
 def _chain_line(body: bytes, previous: str) -> tuple[bytes, str]:

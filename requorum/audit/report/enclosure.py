@@ -191,7 +191,7 @@ def _read_copy(directory: Path) -> EnclosedRun:
             digest = seals.digest_of(data)
             if differing := list(_list_differences(directory, seals.parse_seal(data))):
                 faults.append(f"These files are missing or do not match its seal: {', '.join(differing)}.")
-        except (OSError, ValueError):
+        except OSError, ValueError:
             faults.append("Its seal is damaged.")
     return EnclosedRun(directory.name, report, digest, tuple(faults))
 

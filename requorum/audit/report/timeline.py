@@ -10,7 +10,7 @@ from __future__ import annotations
 import math
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
-from datetime import datetime, timezone
+from datetime import UTC, datetime
 from itertools import groupby, pairwise
 
 from requorum.audit.journal.records import Action, LossPeriod, RunOutline
@@ -308,7 +308,7 @@ def _place(wanted: Iterable[tuple[float, str, str]], size: str) -> list[Label]:
 
 def _ticks(axis: Axis, size: str) -> Iterator[Label]:
     """Yield the labels of the axis. Their `kind` is the date, for the first label of each day."""
-    moments = [datetime.fromtimestamp(time, timezone.utc) for time in axis.ticks(_width("00:00:00 ", size))]
+    moments = [datetime.fromtimestamp(time, UTC) for time in axis.ticks(_width("00:00:00 ", size))]
     wanted = ((axis.position(moment.timestamp()), f"{moment:%H:%M:%S}", f"{moment:%Y-%m-%d}") for moment in moments)
     day = ""
     for label in sorted(_place(wanted, size), key=lambda label: label.at):

@@ -156,7 +156,7 @@ def _ask(error: UndiscoveredError, first: Probe, unit: str, options: LaunchOptio
                 return as_refusal(questions, {peer.name: peer.address for peer in draft.etcd}, has_every_host=True)
         except UndiscoveredError as later:
             own.add(later)
-        except (RemoteError, MemberListError):
+        except RemoteError, MemberListError:
             pass  # The first question still stands.
     return as_refusal(own, {host.name: host.address}, has_every_host=False)
 
@@ -268,7 +268,7 @@ def _ask_unlisted(membership: Membership, given: DraftHost, unit: str, options: 
             return _judge_unlisted(_read_source(host, unit, options), source)
         except ReprovisionedError:
             return _Answer(_NO_MEMBER)
-        except (RemoteError, MemberListError):
+        except RemoteError, MemberListError:
             return _Answer(_NOT_ASKED)
 
     answers = read_each([peer.name for peer in membership.unlisted], ask)

@@ -52,7 +52,7 @@ def _ask_member(host: DraftHost, draft: Draft) -> Api | None:
             hints = {host.name: Hints(draft.unit, launching=draft.launching | host.launching)}
             surveyor = create_surveyor({host.name: remote}, hints)
             facts = with_own_response(surveyor.read_host(host.name), surveyor.data)
-    except (RemoteError, SettingsError):
+    except RemoteError, SettingsError:
         return None  # The plan says why.
     return find_responses(facts)
 

@@ -41,4 +41,4 @@ def line_of(node: yaml.Node | None) -> int:
 def is_plain_string(value: str) -> bool:
     """Return whether YAML takes a text without quotes for a string, and not for a number or a boolean, say."""
     resolver = yaml.resolver.Resolver()
-    return str(resolver.resolve(yaml.ScalarNode, value, (True, False))).endswith(":str")  # type: ignore[no-untyped-call]
+    return str(resolver.resolve(yaml.ScalarNode, value, (True, False))).endswith(":str")

@@ -136,7 +136,7 @@ def parse_metrics(text: str) -> Metrics | None:
             return Metrics(**figures) if figures else None
         wal_syncs = _read_durations(_WAL_SYNCS, values, labelled)
         backend_commits = _read_durations(_BACKEND_COMMITS, values, labelled)
-    except (ValueError, KeyError, IndexError):
+    except ValueError, KeyError, IndexError:
         return None
     round_trips = {}
     for peer, count in labelled[f"{_ROUND_TRIPS}_count"].items():

@@ -21,9 +21,8 @@ CALLERS_ENVIRONMENT = f"{UNKNOWN}environment"
 
 _SUBSTITUTION = r"\$\((?:[^()]|\((?:[^()]|\([^()]*\))*\))*\)|`[^`]*`"
 _BRACES = r"\$\{(?:[^{}]|\{[^{}]*\})*\}"
-# The lookahead and its back reference match without backtracking, which would take exponential time on an unclosed quote.
-# Python 3.10 has no possessive quantifier.
-_DOUBLE_QUOTED = rf'"(?=(?P<quoted>(?:\\.|{_SUBSTITUTION}|[^"\\])*))(?P=quoted)"'
+# The quantifier is possessive, because backtracking would take exponential time on an unclosed quote.
+_DOUBLE_QUOTED = rf'"(?:\\.|{_SUBSTITUTION}|[^"\\])*+"'
 TOKEN = re.compile(
     rf"""(?P<skip>(?:[ \t]|\\\n)+|\#[^\n]*)
     |(?P<document><<-?\s*["']?(?P<end>\w+)["']?.*?\n\s*(?P=end)(?=\n|\Z))

@@ -10,7 +10,6 @@ import struct
 from bisect import bisect_right
 from collections.abc import Iterator
 from dataclasses import dataclass
-from typing import TypeAlias
 
 from requorum.etcd.storage.errors import DataError
 
@@ -23,7 +22,7 @@ BUCKET = 0x01
 BUCKET_HEADER = 16
 """The bytes of a bucket's value that precede its inline page."""
 
-Item: TypeAlias = tuple[int, bytes, bytes]
+type Item = tuple[int, bytes, bytes]
 """Flags, key and value in a leaf page."""
 
 HEADER = struct.Struct("<QHHI")  # id, flags, count, overflow

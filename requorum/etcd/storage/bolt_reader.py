@@ -3,15 +3,15 @@
 from __future__ import annotations
 
 from collections.abc import Generator, Iterator
-from typing import Protocol, TypeAlias
+from typing import Protocol
 
 from requorum.etcd.storage.bolt_pages import BUCKET_HEADER, Bucket, Item, Meta, Page, bucket, newest_meta, page
 from requorum.etcd.storage.errors import ConcurrentWriteError, DataError
 
-Range: TypeAlias = tuple[int, int]
+type Range = tuple[int, int]
 """Offset and length, in bytes."""
 
-Visited: TypeAlias = dict[int, int]
+type Visited = dict[int, int]
 """Page numbers, as one bit mask for each 1,024 of them. A set would take 100 MB for a database of 8 GB."""
 
 READ_AHEAD = 16 << 10

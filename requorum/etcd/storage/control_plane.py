@@ -96,7 +96,7 @@ def _managers(value: bytes) -> list[str]:
             metadata = parse(parse(parse(value[len(_PROTOBUF) :]).bytes(2)).bytes(1))
             return [parse(entry).bytes(1).decode() for entry in metadata.repeated.get(_MANAGED_FIELDS, ())]
         return [str(entry["manager"]) for entry in json.loads(value)["metadata"]["managedFields"]]
-    except (DataError, ValueError, LookupError, TypeError, RecursionError):
+    except DataError, ValueError, LookupError, TypeError, RecursionError:
         return []
 
 

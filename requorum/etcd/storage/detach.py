@@ -7,7 +7,6 @@ from __future__ import annotations
 
 from collections.abc import Generator
 from dataclasses import replace
-from typing import TypeAlias
 
 from requorum.etcd.storage.backend import COMPACTION_MARKS, find_remote_buckets, read_db
 from requorum.etcd.storage.bolt_pages import BUCKET_HEADER, HEAD, HEADER, LEAF, encode_leaf, encode_meta, page
@@ -15,7 +14,7 @@ from requorum.etcd.storage.bolt_reader import Range, Reader
 from requorum.etcd.storage.errors import DataError
 from requorum.etcd.versions import release_of
 
-Plan: TypeAlias = Generator[list[Range], list[bytes], list[tuple[int, bytes]]]
+type Plan = Generator[list[Range], list[bytes], list[tuple[int, bytes]]]
 """Reads edits, as offsets and bytes. The protocol is that of `read_db`."""
 
 

@@ -112,7 +112,7 @@ class _Namespace:
             return CONTROLLED
         if is_terminating(self._old[key]):
             return TERMINATING
-        if stored.owners and all(map(self._is_gone, stored.owners, self._owners[key])):
+        if stored.owners and all(map(self._is_gone, stored.owners, self._owners[key], strict=False)):
             return ORPHAN
         return TAKEN if stored.addresses & self._holders.keys() else ""
 

@@ -48,7 +48,7 @@ def read_object(value: bytes) -> StoredObject | None:
     """Decode an object in protobuf or JSON. Return None for anything else, such as an encrypted value."""
     try:
         return _from_protobuf(value) if value.startswith(PROTOBUF) else _from_json(value)
-    except (DataError, ValueError, LookupError, TypeError, AttributeError, RecursionError):
+    except DataError, ValueError, LookupError, TypeError, AttributeError, RecursionError:
         return None
 
 
@@ -126,7 +126,7 @@ def read_metadata(value: bytes) -> tuple[Links | None, bool]:
             references = metadata.get("ownerReferences") or ()
             owners = [(owner["uid"].encode(), bool(owner.get("controller"))) for owner in references]
             return _links(metadata.get("uid", "").encode(), owners), bool(metadata.get("deletionTimestamp"))
-    except (DataError, ValueError, LookupError, TypeError, AttributeError, RecursionError):
+    except DataError, ValueError, LookupError, TypeError, AttributeError, RecursionError:
         return None, False
     return Links() if value.startswith(ENCRYPTED) else None, False
 

@@ -136,7 +136,7 @@ def json_object(text: bytes) -> dict[str, Any]:
     """Return the fields of a JSON object; none for anything else."""
     try:
         decoded = json.loads(text)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return {}
     return decoded if isinstance(decoded, dict) else {}
 
@@ -144,5 +144,5 @@ def json_object(text: bytes) -> dict[str, Any]:
 def _number(fields: Mapping[str, Any], name: str) -> int:
     try:
         return max(1, math.ceil(float(fields[name])))
-    except (KeyError, ValueError, TypeError, OverflowError):
+    except KeyError, ValueError, TypeError, OverflowError:
         return _DEFAULTS[name]

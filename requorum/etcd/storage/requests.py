@@ -7,7 +7,6 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field
-from typing import TypeAlias
 
 from requorum.etcd.storage.auth_store import name_in
 from requorum.etcd.storage.bootstrap import V2_METHODS
@@ -135,8 +134,8 @@ class Other:
     what: str
 
 
-Operation: TypeAlias = "Range | Put | Delete | Txn"
-Request: TypeAlias = "Put | Delete | Txn | Compact | Grant | Revoke | SetAlarm | Auth | V2 | Other"
+type Operation = Range | Put | Delete | Txn
+type Request = Put | Delete | Txn | Compact | Grant | Revoke | SetAlarm | Auth | V2 | Other
 
 _AUTH = {
     1000: "auth enable", 1011: "auth disable", 1012: "authenticate", 1013: "auth status",

@@ -14,7 +14,6 @@ from array import array
 from collections.abc import Iterator
 from itertools import islice
 from mmap import mmap
-from typing import TypeAlias
 
 from requorum.etcd.storage.backend import Db, find_buckets, revision_of
 from requorum.etcd.storage.bolt_pages import HEAD, Bucket, Meta, newest_meta
@@ -37,9 +36,9 @@ from requorum.etcd.storage.requests import (
 )
 from requorum.etcd.storage.wal.stretch import Stretch
 
-_Change: TypeAlias = tuple[bytes, bytes]
+type _Change = tuple[bytes, bytes]
 """A key, and the result of `_encode_put` for its record. That is empty for a deletion."""
-_Revision: TypeAlias = tuple[int, list[_Change]]
+type _Revision = tuple[int, list[_Change]]
 _NO_REVISION: _Revision = (0, [])
 
 _PUT, _TXN = b"\x22", b"\x32"

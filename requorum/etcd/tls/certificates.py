@@ -495,7 +495,7 @@ def trusted_by(chain: Sequence[x509.Certificate], bundle: Iterable[x509.Certific
 def has_issued(ca: x509.Certificate, leaf: x509.Certificate) -> bool:
     try:
         leaf.verify_directly_issued_by(ca)
-    except (ValueError, TypeError, InvalidSignature):
+    except ValueError, TypeError, InvalidSignature:
         return False
     return True
 

@@ -15,7 +15,7 @@ def find_forbidding_ca(name: str, authorities: Iterable[x509.Certificate]) -> x5
     for authority in authorities:
         try:
             constraints = authority.extensions.get_extension_for_class(x509.NameConstraints).value
-        except (x509.ExtensionNotFound, x509.DuplicateExtension, x509.UnsupportedGeneralNameType, ValueError):
+        except x509.ExtensionNotFound, x509.DuplicateExtension, x509.UnsupportedGeneralNameType, ValueError:
             continue  # If its extensions are unreadable, openssl still verifies the certificate before it is installed.
         # A subtree restricts only the names of its own type.
         name_type = x509.IPAddress if is_address(name) else x509.DNSName

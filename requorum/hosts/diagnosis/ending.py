@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
-from datetime import datetime, timezone
+from datetime import UTC, datetime
 
 from requorum.common.wording import command, lines
 from requorum.hosts.diagnosis.wording import read_only_advice
@@ -28,7 +28,7 @@ def describe_state(facts: HostFacts) -> str:
     end = facts.ending
     if end is None:
         return facts.unit.state_sentence
-    at = datetime.fromtimestamp(end.at, timezone.utc)
+    at = datetime.fromtimestamp(end.at, UTC)
     often = f" It has ended like that {end.times} times in a row." if end.times > 1 else ""
     return f"{facts.unit.state_sentence} At {at:%Y-%m-%d %H:%M:%S} UTC, {_describe_end(end)}.{often}"
 

@@ -72,7 +72,7 @@ def parse_forced_copy(text: str) -> ForcedCopy | None:
         base, saved, bumped = (int(values[name]) for name in ("base", "saved", "bumped"))
         written = frozenset(base64.b64decode(value) for name, value in lines if name == "written")
         return ForcedCopy(values["backup"], base, int(values.get("served", saved)), saved, bumped, written, **hashes)
-    except (KeyError, ValueError):
+    except KeyError, ValueError:
         return None
 
 

@@ -7,7 +7,7 @@ stage begins with one atomic rename, and the survey reads it from the listing of
 from __future__ import annotations
 
 from collections.abc import Iterable
-from enum import Enum
+from enum import StrEnum
 
 from requorum.common.parsing.backup_names import BACKUP_PREFIX
 from requorum.hosts.facts.host import HostFacts
@@ -16,7 +16,7 @@ STAGING_PREFIX = f"{BACKUP_PREFIX}restore-"
 """Followed by a recovery ID, a dot and the stage. It is a stored format."""
 
 
-class Stage(str, Enum):
+class Stage(StrEnum):
     """The stages of a restore on one host, in order."""
 
     PARTIAL = "part"

@@ -77,5 +77,5 @@ def _full_paths(run: Run, name: str, paths: Iterable[str]) -> list[str]:
     """Return the paths whose disks are full. An unreachable host has none; that failure is reported elsewhere."""
     try:
         return disk.parse(run.remotes[name].run(disk.command(paths), seconds=10).stdout)
-    except (RemoteError, JournalError, ValueError):
+    except RemoteError, JournalError, ValueError:
         return []

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass
-from enum import Enum
+from enum import StrEnum
 from functools import cached_property
 
 from requorum.etcd.bump import DatabaseBump
@@ -33,7 +33,7 @@ _EARLY_BACKUP = "test_back_up_configuration"
 """The same for the step that backs up a joiner's configuration before the forced start."""
 
 
-class Role(str, Enum):
+class Role(StrEnum):
     """The hosts on which a step runs. A role's string value is accepted wherever the role is.
 
     `--collect-only` shows the first sentence of a role's docstring to the operator.
@@ -147,9 +147,6 @@ class Role(str, Enum):
     # --abort
     MARKED = "marked"
     """The hosts with the recovery marker. It must be that of the recovery that is rolled back."""
-
-    def __str__(self) -> str:
-        return self.value
 
 
 def role(select: Callable[[Roles], Collection[str]]) -> LocalRole:

@@ -38,7 +38,7 @@ def upgrade_notes(diagnosis: HostDiagnosis, hosts: Iterable[HostFacts]) -> list[
     try:
         listed = EtcdMember(run, survivor.name).members.members
         obstacles = read_member_obstacles(_present(run, survivor, survivor.machine.etcd_version, listed))
-    except (DataError, RemoteError):
+    except DataError, RemoteError:
         return []  # The recovery is complete, and `check` looks again.
     return [f"{problem.summary} {problem.remedy}" for problem in describe_obstacles({"": obstacles})]
 

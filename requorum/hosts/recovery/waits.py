@@ -8,7 +8,7 @@ from __future__ import annotations
 import os
 import socket
 from contextlib import suppress
-from datetime import datetime, timedelta, timezone
+from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
 from requorum.audit.journal.file import Journal
@@ -47,7 +47,7 @@ def recall_waits(run: Run) -> None:
 
 def _read_findings(own: Path) -> list[HostAwaited]:
     """Return the recent findings with which the latest other run has ended, if it ran on this machine."""
-    now = datetime.now(timezone.utc)
+    now = datetime.now(UTC)
     oldest, newest = (now - RECENT).strftime(NAME_FORMAT), now.strftime(NAME_FORMAT)
     latest = max((name for name in os.listdir(own.parent) if name[:8].isdigit() and name != own.name), default="")
     path = own.parent / latest / "journal.jsonl"

@@ -66,7 +66,7 @@ def inspect_member(remote: Remote, facts: HostFacts) -> HostFacts:
             return facts  # A file looks damaged in the middle of a write.
     except LocalDiskFullError:
         raise
-    except (RemoteError, DataError):
+    except RemoteError, DataError:
         return facts  # The step before the first join tries again, when a failure no longer keeps the cluster down.
     return with_damage(facts, damage)
 

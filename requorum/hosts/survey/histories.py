@@ -174,7 +174,7 @@ def have_common_record(copy: tuple[Remote, str], revision: int, other: tuple[Rem
     try:
         record = read_database(*other, read_record((revision + 1).to_bytes(8, "big")))
         return None if record is None else record == read_database(*copy, read_record(record[1]))
-    except (DataError, RemoteError):
+    except DataError, RemoteError:
         return None
 
 

@@ -227,7 +227,7 @@ def _find_extra_writes(
             return min(lacking, key=lambda extra: extra.count)
     except LocalDiskFullError:
         raise
-    except (DataError, RemoteError):  # The WALs cannot be compared, but the database may show that it is ahead.
+    except DataError, RemoteError:  # The WALs cannot be compared, but the database may show that it is ahead.
         newest = max(map(revision_of, members), default=1)
         return ExtraWrites(max(0, (copy.data.revision or 0) - newest))
 

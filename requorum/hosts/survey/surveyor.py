@@ -315,7 +315,7 @@ class Surveyor:
             return False
         try:
             applied = read_database(self.remotes[facts.name], facts.conf.snap_dir, read_db()).consistent_index or 0
-        except (DataError, RemoteError):  # It is probably being written to.
+        except DataError, RemoteError:  # It is probably being written to.
             return False
         later = self.with_fresh_status(facts).api.status if applied > status.raft_index else None
         return later is not None and later is not status and applied > later.raft_index

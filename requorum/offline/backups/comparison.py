@@ -212,7 +212,7 @@ def _read_page(get: Get, revision: int, limit: int, *, values: bool = False, sta
             for fields in answer.get("kvs", ())
         ]
         return _Page(keys, answer.get("count", 0), answer["header"]["revision"])
-    except (ValueError, KeyError):
+    except ValueError, KeyError:
         raise RemoteError("the member", expected="keys", found="etcdctl's output is not readable.", advice="") from None
 
 
@@ -246,7 +246,7 @@ def _match_snapshot(backup: Backup, keys: Sequence[KeyValue], with_values: Seque
                         matches.append(True)
                     elif not written or len(written) < len(records):  # Or else the write began on an unread page.
                         matches.append(False)
-    except (OSError, DataError):
+    except OSError, DataError:
         return []
     if not all(matches) and backup.damage(SNAPSHOT):
         return []

@@ -59,7 +59,7 @@ def _recipient(key: str) -> Any:
     return (age.ssh if key.startswith("ssh-") else age.x25519).Recipient.from_str(key)
 
 
-def encrypted_blocks(path: Path, recipients: Sequence[str]) -> Generator[bytes, None, None]:
+def encrypted_blocks(path: Path, recipients: Sequence[str]) -> Generator[bytes]:
     """Yield the compressed and encrypted content of a file. Raises OSError."""
     program = f"import sys; sys.path[:] = {sys.path!r}; from {__name__} import main; main()"
     with (

@@ -1,7 +1,5 @@
 """Recognize databases, compressed files and archives by their first bytes."""
 
-import sys
-
 DATABASE = "bbolt"
 FORMATS = (
     (DATABASE, 16, bytes.fromhex("edda0ced")),
@@ -15,7 +13,7 @@ FORMATS = (
 )
 """Each format, with the offset and the value of its magic number."""
 MAGIC_BYTES = max(at + len(magic) for _, at, magic in FORMATS)
-ZSTD = "compression.zstd" if sys.version_info >= (3, 14) else "backports.zstd"
+ZSTD = "compression.zstd"
 DECOMPRESSORS = {"gzip": "gzip", "xz": "lzma", "bzip2": "bz2", "zstd": ZSTD}
 """The module for each format. It is imported only when needed, because Python can be built without it."""
 CHECKSUM_BYTES, BLOCK = 32, 512

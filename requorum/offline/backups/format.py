@@ -17,7 +17,7 @@ import json
 import re
 from collections.abc import Mapping
 from dataclasses import asdict, dataclass, field
-from datetime import datetime, timezone
+from datetime import UTC, datetime
 from pathlib import Path
 from typing import IO, Protocol
 
@@ -314,7 +314,7 @@ def parse_manifest(text: str) -> Manifest:
             )
         if absent := {"missing", "v2_keys", "v2_error"} - fields.keys():  # their defaults would mean a complete backup
             raise KeyError(min(absent))
-        taken_at = datetime.strptime(fields["taken_at"], _TIME).replace(tzinfo=timezone.utc)
+        taken_at = datetime.strptime(fields["taken_at"], _TIME).replace(tzinfo=UTC)
         manifest = decode(Manifest, {**fields, "taken_at": taken_at})
         if SNAPSHOT not in manifest.contents or any("/" in name or "\0" in name for name in manifest.files):
             raise ValueError(f"expected {SNAPSHOT} and other plain file names, found {sorted(manifest.files)}")

@@ -82,7 +82,7 @@ class Staging:
                 task.advance(writer.write(block))
 
 
-def _plain_blocks(path: Path) -> Generator[bytes, None, None]:
+def _plain_blocks(path: Path) -> Generator[bytes]:
     with path.open("rb") as file:
         while block := file.read(BLOCK):
             yield block

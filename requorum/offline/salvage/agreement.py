@@ -96,7 +96,7 @@ def _differing_keys(copy: Copy, other: Copy) -> Iterator[bytes]:
     older, newer = sorted((copy.image, other.image), key=lambda image: SnapshotStore(image).db.revision)
     revision = SnapshotStore(older).db.revision
     first, second = SnapshotStore(older, revision), SnapshotStore(newer, revision)
-    if all(map(eq, chain(first.records(), [None]), chain(second.records(), [None]))):
+    if all(map(eq, chain(first.records(), [None]), chain(second.records(), [None]), strict=False)):
         return  # This usual case needs no index of the keys.
     # After a later compaction, the newer database lacks the keys that have changed since.
     is_complete = second.db.compact_revision <= revision

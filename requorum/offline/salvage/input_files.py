@@ -95,7 +95,7 @@ def _is_locked(path: Path) -> bool:
                 os.lockf(file.fileno(), os.F_TEST, 0)
             else:
                 fcntl.flock(file, fcntl.LOCK_SH | fcntl.LOCK_NB)
-        except (BlockingIOError, PermissionError):
+        except BlockingIOError, PermissionError:
             return True
     return False
 

@@ -56,7 +56,7 @@ def find_etcd(program: str, advice: Advice) -> LocalSandbox | None:
         done = subprocess.run(
             [path, "--version"], input=b"", capture_output=True, env=_environment(), timeout=30, check=False
         )
-    except (OSError, subprocess.TimeoutExpired):
+    except OSError, subprocess.TimeoutExpired:
         return None
     version = re.search(rb"^etcd Version: (\d+\.\d+\.\d+)", done.stdout, re.MULTILINE)
     return LocalSandbox(path, version[1].decode(), advice) if version else None

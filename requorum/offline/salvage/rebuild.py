@@ -6,7 +6,7 @@ import shutil
 from collections.abc import Collection, Iterator, Sequence
 from contextlib import closing, contextmanager
 from dataclasses import dataclass, replace
-from datetime import datetime, timezone
+from datetime import UTC, datetime
 from pathlib import Path
 
 from requorum.common.consent import Consent, LossKind
@@ -43,7 +43,7 @@ def open_sources(inputs: Sequence[Input], advice: Advice, version: str = "", pre
     with closing(Sources(PathProvider(inputs, advice, version, preferred))) as sources:
         try:
             yield sources
-        except (SnapshotError, OSError):
+        except SnapshotError, OSError:
             for given in inputs:
                 given.require_unchanged()
             raise
@@ -146,7 +146,7 @@ def _carry_out(
     alarms.update(chosen.rescue.alarms if chosen.rescue else ())
     bump = 0
     if bump_above is not None:
-        bump = choose_amount(result.revision, bump_above, datetime.now(timezone.utc))
+        bump = choose_amount(result.revision, bump_above, datetime.now(UTC))
         result = replace(write_compacted(result, into / "bumped.db", bump), etcd_version=wrote)
     quota, tried_with = find_quota(result, alarms), ""
     notes += describe_alarms(alarms, quota)

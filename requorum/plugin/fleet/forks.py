@@ -33,7 +33,7 @@ class Forks:
         self._running: dict[int, int] = {}
         self.is_stopped = False
 
-    def run(self, jobs: Sequence[Job]) -> Generator[tuple[int, int], None, None]:
+    def run(self, jobs: Sequence[Job]) -> Generator[tuple[int, int]]:
         """Yield the index and exit code of each job as it ends. The code is negative if a signal killed it.
 
         Raises UsageError if not even one process can be started.

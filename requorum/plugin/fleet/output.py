@@ -76,7 +76,7 @@ def write_junit(parts: Iterable[tuple[Entry, Path]], to: Path) -> None:
         name = visible(entry.name)
         try:
             suite = next(ElementTree.parse(file).iter("testsuite"))
-        except (OSError, ElementTree.ParseError, StopIteration):
+        except OSError, ElementTree.ParseError, StopIteration:
             suite = ElementTree.Element("testsuite", tests="0", failures="0", errors="0", skipped="0")
         suite.set("name", name)
         for case in suite.iter("testcase"):

@@ -217,5 +217,5 @@ def _prompt(question: str, config: pytest.Config) -> str | None:
     with uncaptured(config):  # needed for isatty too: pytest's replacement for stdin is not a terminal
         try:
             return input(question).strip() if sys.stdin.isatty() else None
-        except (EOFError, OSError):  # A terminal that has closed gives either.
+        except EOFError, OSError:  # A terminal that has closed gives either.
             return ""

@@ -104,7 +104,7 @@ class ProgressHooks:
             self._feeds[node].is_down = True
 
     @pytest.hookimpl(wrapper=True, trylast=True)
-    def pytest_sessionfinish(self) -> Generator[None, None, None]:
+    def pytest_sessionfinish(self) -> Generator[None]:
         """Stop after the final survey, before pytest prints the failures."""
         try:
             return (yield)

@@ -120,7 +120,8 @@ def _role(given: str, roles: Mapping[str, str]) -> str:
 
 
 def _verdicts(given: object) -> frozenset[Verdict]:
+    names = given if isinstance(given, (set, frozenset, list, tuple)) else [given]
     try:
-        return frozenset(map(Verdict, given if isinstance(given, (set, frozenset, list, tuple)) else [given]))
+        return frozenset(Verdict(str(name)) for name in names)
     except ValueError:
         raise SiteError(f"when={given!r} is not valid. Use LOST, QUORUM, ACTS or ABORT from requorum.api.") from None

@@ -107,7 +107,7 @@ def poll(
         if not periods or time.monotonic() > deadline:
             before, amounts = amounts, progress()
             if periods:
-                if periods == MAX_PERIODS or not any(map(operator.gt, amounts, before)):
+                if periods == MAX_PERIODS or not any(map(operator.gt, amounts, before, strict=False)):
                     return last, timeout * periods
                 deadline = time.monotonic() + timeout
             periods += 1

@@ -105,7 +105,7 @@ def search_host(remote: Remote, directory: str, depth: int = _DEPTH) -> list[Fou
         files = [
             SnapshotFile(path, int(size), float(age), file_format != DATABASE) for age, size, file_format, path in rows
         ]
-    except (RemoteError, ValueError):  # the refusal matters more than this list
+    except RemoteError, ValueError:  # the refusal matters more than this list
         return []
     return _read_all(files, remote, time.monotonic() + READ_SECONDS)
 
@@ -179,7 +179,7 @@ def _recall_newest_copy(directory: Path) -> FoundSnapshot | None:
         age = time.time() - fields.pop("modified_at")
         member_ids = frozenset(fields.pop("member_ids"))
         return FoundSnapshot(str(directory), age, member_ids=member_ids, is_encrypted=True, **fields)
-    except (OSError, ValueError, TypeError, KeyError, AttributeError):
+    except OSError, ValueError, TypeError, KeyError, AttributeError:
         return None
 
 
@@ -248,7 +248,7 @@ def _read_all(files: Iterable[SnapshotFile], remote: Remote | None, deadline: fl
                 snapshot = _with_summary(snapshot, *_read(file, remote, deadline))
             except NoSnapshotError:
                 continue
-            except (SnapshotError, DataError, RemoteError, OSError):
+            except SnapshotError, DataError, RemoteError, OSError:
                 pass  # it is listed without a revision, and `--restore` gives the reason
         listed.append(snapshot)
     return listed

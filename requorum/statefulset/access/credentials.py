@@ -69,7 +69,7 @@ def _read_pair(auth: EtcdAuth) -> bytes:
         key = load_pem_private_key(Path(auth.key).read_bytes(), None, unsafe_skip_rsa_key_validation=True)
     except OSError as error:
         raise _unusable(f"{error.filename} cannot be read: {error.strerror}.") from None
-    except (ValueError, TypeError, UnsupportedAlgorithm):
+    except ValueError, TypeError, UnsupportedAlgorithm:
         raise _unusable(f"{auth.key} is encrypted, or is not a PEM key.") from None
     if not chain:
         raise _unusable(f"{auth.cert} is not a PEM certificate.")

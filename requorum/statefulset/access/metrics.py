@@ -9,7 +9,7 @@ import re
 import time
 from collections.abc import Callable
 from dataclasses import replace
-from datetime import datetime, timezone
+from datetime import UTC, datetime
 from urllib.parse import urlsplit
 
 from requorum.common.parsing.urls import THIS_MACHINE
@@ -70,7 +70,7 @@ class MetricsReader:
 
     def _read_log(self) -> Metrics | None:
         # A node's clock may be behind. Lines from before the first reading do no harm, because it is subtracted.
-        since = datetime.fromtimestamp(self._began - 60, timezone.utc).strftime("%Y-%m-%dT%H:%M:%SZ")
+        since = datetime.fromtimestamp(self._began - 60, UTC).strftime("%Y-%m-%dT%H:%M:%SZ")
         response = self._kubectl.read_log_since(self._pod, since)
         if not response.is_success:
             return None

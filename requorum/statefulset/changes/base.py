@@ -32,7 +32,7 @@ class ClusterChange(Change[MemberShell]):
         try:
             session.lock.patch()
             return self.apply(session) is not False
-        except (ConnectionLostError, LastingError):
+        except ConnectionLostError, LastingError:
             raise
         except RemoteError as error:
             raise ChangeFailedError(lines(f"Expected: {error.expected}.", error.found, error.advice)) from None

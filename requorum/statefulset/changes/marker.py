@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import dataclass, replace
-from datetime import datetime, timezone
+from datetime import UTC, datetime
 
 from requorum.statefulset.access.lock import annotation_path, setting
 from requorum.statefulset.access.session import Session
@@ -72,7 +72,7 @@ class RemoveMarker(ClusterChange):
             operations.append(setting(WHEN_SCALED, "Delete"))
         rebuild = marker.rebuild
         if self.serving and rebuild and rebuild.restored:
-            now = datetime.now(timezone.utc)
+            now = datetime.now(UTC)
             lineage = Lineage.of(self.workload).after_rebuild(rebuild.restored.cluster_id, rebuild.old_ids, now)
             operations.append(setting(annotation_path(LINEAGE), lineage.text()))
             if rebuild.request:

@@ -70,7 +70,7 @@ def list_volume(shell: PodShell, directories: Directories) -> Listing:
     output = shell.run("describe.sh", *directories.arguments)
     try:
         return parse_listing(output)
-    except (KeyError, ValueError):
+    except KeyError, ValueError:
         answer = f"The pod has answered {' '.join(output)[:200]!r}."
         raise UnexpectedOutputError(
             shell.member, expected="a description of the volume", found=answer, advice=NOT_UNDERSTOOD

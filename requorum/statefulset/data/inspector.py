@@ -168,7 +168,7 @@ class VolumeInspector:
     def may_have_voted_blank(self, replica: Replica) -> bool:
         try:
             label = self._read_served_wal(replica) if replica.is_serving else replica.name
-        except (RefusalError, RemoteError):  # This only qualifies the statement of loss, so it must not stop a run.
+        except RefusalError, RemoteError:  # This only qualifies the statement of loss, so it must not stop a run.
             return True
         log = self._copies.log_of(label)
         return log is None or has_voted_blank(log)

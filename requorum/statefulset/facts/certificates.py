@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
-from datetime import datetime, timezone
+from datetime import UTC, datetime
 
 from requorum.etcd.tls.certificates import OUTGOING, PAIRS, CertificateFile, Certificates
 from requorum.etcd.tls.pem import certificates_of
@@ -14,7 +14,7 @@ from requorum.statefulset.facts.settings import Settings
 @dataclass(frozen=True)
 class PodCertificates:
     read: Certificates = field(default_factory=lambda: Certificates(()))
-    time: datetime = field(default_factory=lambda: datetime.now(timezone.utc))
+    time: datetime = field(default_factory=lambda: datetime.now(UTC))
     """By the clock of the pod's node, if any file was read."""
     unread: str = ""
     """Why some or all files were not read."""
@@ -60,4 +60,4 @@ def parse_certificates(output: Sequence[str], paths: Mapping[str, str]) -> PodCe
         else:
             missing.add(path or f"the unknown path of `{setting}`")
     unread = f"no certificate could be read from {', '.join(sorted(missing))}" if missing else ""
-    return PodCertificates(Certificates(tuple(files)), datetime.fromtimestamp(int(clock), timezone.utc), unread)
+    return PodCertificates(Certificates(tuple(files)), datetime.fromtimestamp(int(clock), UTC), unread)

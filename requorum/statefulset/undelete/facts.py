@@ -51,7 +51,7 @@ class PodKeys(OldKeys):
     def _list_remembered(self, member: str) -> list[str]:
         try:
             return [str(self._reports / Path(self.resume_file(member)).read_text().strip())]
-        except (OSError, UnicodeError):
+        except OSError, UnicodeError:
             return []
 
     def _from_replay(self) -> Keys:

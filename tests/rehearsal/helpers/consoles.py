@@ -29,31 +29,38 @@ def installed_names(distribution: str) -> set[str]:
     return names
 
 
+def copy_python(lab: Lab, host: str, prefix: str) -> str:
+    """Copy this Python to a host, with the shared libraries that the host lacks. Return the program's path there."""
+    library, python = Path(sysconfig.get_path("stdlib")), Path(sys.executable).resolve()
+    unused = [f"--exclude={name}" for name in ("site-packages", "test", "config-3*", "*.opt-?.pyc")]
+    _copy(lab, host, python.parent, f"{prefix}/bin", python.name)
+    _copy(lab, host, library.parent, f"{prefix}/lib", *unused, library.name)
+    linked = subprocess.check_output(["ldd", python, *library.glob("lib-dynload/*.so")], text=True)
+    present = lab.run(host, "ldconfig -p").stdout.split()
+    for path in map(Path, set(re.findall(r"=> (/\S+)", linked))):
+        if path.name not in present:
+            _copy(lab, host, path.parent, f"{prefix}/lib", "--dereference", path.name)
+    return f"{prefix}/bin/{python.name}"
+
+
+def _copy(lab: Lab, host: str, source: Path, target: str, *names: str) -> None:
+    lab.run(host, f"mkdir -p {target}")
+    root = f"/proc/{machine.init_pid(lab.record, lab.host(host))}/root"
+    pack = shlex.join(["tar", "-C", str(source), "-c", *names])
+    subprocess.run(["bash", "-o", "pipefail", "-c", f"{pack} | tar -x -C {root}{target}"], check=True)
+
+
 class Console:
     """An operator's shell on a lab host, which gets a copy of this Python and this checkout."""
 
     def __init__(self, lab: Lab, host: str, user: str = "root") -> None:
         self._lab, self._host, self._user = lab, host, user
         self.variables = {"ETCDCTL_ENDPOINTS": "http://127.0.0.1:1", "LANG": "C.UTF-8"}
-        library, python = Path(sysconfig.get_path("stdlib")), Path(sys.executable).resolve()
-        self._python = f"{PREFIX}/bin/{python.name}"
-        unused = [f"--exclude={name}" for name in ("site-packages", "test", "config-3*", "*.opt-?.pyc")]
-        self._copy(python.parent, "bin", python.name)
-        self._copy(library.parent, "lib", *unused, library.name)
-        linked = subprocess.check_output(["ldd", python, *library.glob("lib-dynload/*.so")], text=True)
-        present = lab.run(host, "ldconfig -p").stdout.split()
-        for path in map(Path, set(re.findall(r"=> (/\S+)", linked))):
-            if path.name not in present:
-                self._copy(path.parent, "lib", "--dereference", path.name)
-        self._copy(Path(sysconfig.get_path("purelib")), "packages", *installed_names("requorum"))
-        self._copy(PROJECT, "source", "requorum", "runbook", "checks", "conftest.py", "pytest.ini", "pyproject.toml")
-        self._copy(Path(__file__).parent, "packages", "saboteur.py")
-
-    def _copy(self, source: Path, target: str, *names: str) -> None:
-        self._lab.run(self._host, f"mkdir -p {PREFIX}/{target}")
-        root = f"/proc/{machine.init_pid(self._lab.record, self._lab.host(self._host))}/root"
-        pack = shlex.join(["tar", "-C", str(source), "-c", *names])
-        subprocess.run(["bash", "-o", "pipefail", "-c", f"{pack} | tar -x -C {root}{PREFIX}/{target}"], check=True)
+        self._python = copy_python(lab, host, PREFIX)
+        _copy(lab, host, Path(sysconfig.get_path("purelib")), f"{PREFIX}/packages", *installed_names("requorum"))
+        source = ("requorum", "runbook", "checks", "conftest.py", "pytest.ini", "pyproject.toml")
+        _copy(lab, host, PROJECT, f"{PREFIX}/source", *source)
+        _copy(lab, host, Path(__file__).parent, f"{PREFIX}/packages", "saboteur.py")
 
     def run(self, arguments: str, *says: str, exit: int = 0, kill_after: str = "") -> None:
         """Run `requorum ARGUMENTS` in the user's home directory, and check its exit code and output."""

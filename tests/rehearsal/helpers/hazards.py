@@ -8,7 +8,7 @@ from __future__ import annotations
 import re
 import shlex
 from collections.abc import Callable, Iterable, Sequence
-from datetime import datetime, timedelta, timezone
+from datetime import UTC, datetime, timedelta
 from ipaddress import ip_address
 from pathlib import Path
 
@@ -367,7 +367,7 @@ def reissue_certificates(
     signer = x509.load_pem_x509_certificate((signer_dir / "ca.crt").read_bytes())
     key = load_pem_private_key((signer_dir / "ca.key").read_bytes(), None)
     address = x509.IPAddress(ip_address(lab.host(host).address))
-    now = datetime.now(timezone.utc)
+    now = datetime.now(UTC)
     for kind in kinds:
         folder = signer_dir if kind == "ca" else lab.secrets / lab.host(host).short
         old = x509.load_pem_x509_certificate((folder / f"{kind}.crt").read_bytes())

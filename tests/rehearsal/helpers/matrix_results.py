@@ -20,7 +20,7 @@ import time
 from collections import Counter
 from collections.abc import Iterable, Iterator
 from contextlib import contextmanager
-from datetime import datetime, timezone
+from datetime import UTC, datetime
 from functools import cache
 from pathlib import Path
 from typing import Any
@@ -90,7 +90,7 @@ def _record(lab: Lab, point: Point, how: str, seconds: float, message: str, timi
     why = message.partition("\n")[0]
     result = {"round": name_of(point, how), "step": step, "how": column, "why": why, "seconds": round(seconds, 1)}
     result["came"] = timing
-    at = datetime.now(timezone.utc).isoformat(timespec="seconds")
+    at = datetime.now(UTC).isoformat(timespec="seconds")
     line = json.dumps(
         {**result, "at": at, "code": code(), "commit": commit(), "versions": _versions(lab), "said": message}
     )
@@ -106,7 +106,7 @@ def commit() -> str:
     """Return the commit that is checked out, or `none` if git is not available."""
     try:
         git = subprocess.run(["git", "rev-parse", "--short", "HEAD"], cwd=PROJECT, capture_output=True, check=True)
-    except (OSError, subprocess.CalledProcessError):
+    except OSError, subprocess.CalledProcessError:
         return "none"
     return git.stdout.decode().strip()
 

@@ -14,7 +14,7 @@ import sys
 import time
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import asdict, dataclass
-from datetime import datetime, timezone
+from datetime import UTC, datetime
 from functools import partial
 from pathlib import Path
 
@@ -283,7 +283,7 @@ def assert_cluster_complete(lab: Lab, writes: Iterable[Write], hosts: Sequence[s
 
 def count_bumps(revision: int) -> int:
     """Return how many bumps of the last hour a revision contains. Only the first goes to the clock's revision."""
-    clock = revision_by_clock(datetime.now(timezone.utc))
+    clock = revision_by_clock(datetime.now(UTC))
     if revision < clock // 2:
         return revision // MARGIN  # Earlier releases added a fixed amount.
     return 1 + round((revision - clock) / MARGIN)

@@ -11,7 +11,7 @@ import json
 import os
 from collections.abc import Sequence
 from dataclasses import asdict, dataclass
-from datetime import datetime, timezone
+from datetime import UTC, datetime
 from pathlib import Path
 
 from lab import binaries
@@ -55,7 +55,7 @@ def record(test: str, spec: Spec, scenario: str, why: str) -> None:
     """Append a result and rewrite the table. `why` is the failure, or empty if the test passed."""
     if not FILE:
         return
-    at = datetime.now(timezone.utc).isoformat(timespec="seconds")
+    at = datetime.now(UTC).isoformat(timespec="seconds")
     result = Result(test, _inputs(test), spec.topology, etcd_of(spec), scenario, why, at, commit())
     with locked(Path(f"{FILE}.lock"), "the results"):
         with open(FILE, "ab") as stream:

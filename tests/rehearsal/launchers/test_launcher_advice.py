@@ -7,7 +7,7 @@ import re
 import shlex
 import shutil
 from collections.abc import Sequence
-from datetime import datetime, timedelta, timezone
+from datetime import UTC, datetime, timedelta
 
 import pytest
 from cryptography import x509
@@ -132,7 +132,7 @@ def expire_certificates(lab: Lab, host: str) -> None:
 
     def expire(pem: bytes, ca: str) -> bytes:
         old = x509.load_pem_x509_certificate(pem)
-        now = datetime.now(timezone.utc)
+        now = datetime.now(UTC)
         builder = x509.CertificateBuilder(old.issuer, old.subject, old.public_key(), x509.random_serial_number())
         builder = builder.not_valid_before(now - timedelta(days=366)).not_valid_after(now - timedelta(days=1))
         for extension in old.extensions:

@@ -72,7 +72,7 @@ def within(limit: int, done: Done) -> Done:
     return done
 
 
-@pytest.mark.pythons
+@pytest.mark.bare
 def test_two_of_three_lose_power_and_data(lab3: Lab, tmp_path: Path) -> None:
     """The operator has no checkout: only the wheel, in a new virtual environment, and an empty directory."""
     venv = installs.with_dependencies(tmp_path / "venv", installs.build_wheel(tmp_path))

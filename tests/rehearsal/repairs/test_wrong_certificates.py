@@ -5,7 +5,7 @@ from __future__ import annotations
 import subprocess
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
-from datetime import datetime, timedelta, timezone
+from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
 import pytest
@@ -173,7 +173,7 @@ def test_lost_quorum_is_resumed(lab3: Lab) -> None:
 def test_kubeadm_with_the_api_servers_certificate(labs: Labs, begins: timedelta) -> None:
     """One node's etcd and API server restart with the invalid certificates, and the others keep running."""
     lab, pki = labs(topology="kubeadm", kubernetes=VERSION), "/etc/kubernetes/pki"
-    objects, now = create(lab, "cp-0", "before"), datetime.now(timezone.utc)
+    objects, now = create(lab, "cp-0", "before"), datetime.now(UTC)
     key = load_pem_private_key(lab.run("cp-0", f"cat {pki}/etcd/ca.key").stdout.encode(), None)
     assert isinstance(key, RSAPrivateKey)
     stems = ("etcd/server", "etcd/peer", "etcd/healthcheck-client", "apiserver-etcd-client")
@@ -190,7 +190,7 @@ def test_kubeadm_with_the_api_servers_certificate(labs: Labs, begins: timedelta)
     assert_repaired(run(lab), "restartable")
     for place, old in originals.items():
         new = certificate(lab, *place)
-        assert (new.subject, is_valid(new, datetime.now(timezone.utc))) == (old.subject, True)
+        assert (new.subject, is_valid(new, datetime.now(UTC))) == (old.subject, True)
         assert names_in(new) >= names_in(old)
     on_all(lab, "mv /etc/kubernetes/replaced-by-requorum-* /root/replaced")  # These are kept, and are no leftovers.
     assert not is_valid(certificate(lab, "cp-2", f"/root/replaced{pki}/apiserver-etcd-client.crt"), now)

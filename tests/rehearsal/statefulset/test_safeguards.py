@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import base64
 import json
-from datetime import datetime, timedelta, timezone
+from datetime import UTC, datetime, timedelta
 
 import pytest
 from cryptography import x509
@@ -49,7 +49,7 @@ def let_certificate_expire(etcd: Etcd, days: int) -> None:
     """Give the members' Secret a certificate that expires in some days, or has expired."""
     directory = etcd.namespace.directory
     old = x509.load_pem_x509_certificate((directory / "member.crt").read_bytes())
-    end = datetime.now(timezone.utc) + timedelta(days=days)
+    end = datetime.now(UTC) + timedelta(days=days)
     start = end - timedelta(days=90)
     builder = x509.CertificateBuilder(old.issuer, old.subject, old.public_key(), 9, start, end, list(old.extensions))
     new = builder.sign(load_pem_private_key((directory / "ca/ca.key").read_bytes(), None), SHA256())

@@ -15,9 +15,9 @@ from lab import Lab, wait
 from requorum.offline.backups.format import list_backups
 from tests.encrypted_backups import new_key
 from tests.installs import PROJECT, build_wheel
+from tests.rehearsal.helpers.consoles import copy_python
 
 CONTROL = "master-0"
-"""Unlike the etcd hosts of other labs, a master has Python."""
 SERVICES = "requorum@backup.service requorum@check.service requorum@verify.service"
 TIMERS = SERVICES.replace(".service", ".timer")
 CLUSTERS = "/etc/requorum/clusters"
@@ -32,14 +32,12 @@ def read_blocks(language: str) -> list[str]:
 
 
 def install_requorum(lab: Lab, tmp_path: Path) -> None:
-    """Install the wheel and its extras for the host's Python. pip runs here, because the host has no package index."""
-    lab.run(CONTROL, "python3 -m venv --without-pip /opt/requorum")
-    python = lab.run(CONTROL, "ls /opt/requorum/lib").stdout.strip()
-    packages = f"opt/requorum/lib/{python}/site-packages"
-    pip = [sys.executable, "-m", "pip", "install", "--quiet", "--no-compile", "--only-binary=:all:"]
-    target = [f"--python-version={python.removeprefix('python')}", f"--target={tmp_path / packages}"]
-    # pip evaluates markers for its own Python, which may not need the backport.
-    subprocess.run([*pip, *target, f"{build_wheel(tmp_path)}[s3,age]", "backports.zstd"], check=True, timeout=600)
+    """Install this Python, the wheel and its extras. pip runs here, because the host has no package index."""
+    python = copy_python(lab, CONTROL, "/usr/local")
+    lab.run(CONTROL, f"ldconfig && {python} -m venv --without-pip /opt/requorum")
+    packages = f"opt/requorum/lib/{Path(python).name}/site-packages"
+    pip = [sys.executable, "-m", "pip", "install", "--quiet", "--no-compile", f"--target={tmp_path / packages}"]
+    subprocess.run([*pip, f"{build_wheel(tmp_path)}[s3,age]"], check=True, timeout=600)
     archive = subprocess.check_output(["tar", "-C", tmp_path, "--mode=a+rX", "-c", packages])
     subprocess.run(lab.ssh_command(CONTROL, ["tar", "-C", "/", "-x"]), input=archive, check=True, timeout=120)
     script = f"sed '1c#!/opt/requorum/bin/python' /{packages}/bin/requorum"

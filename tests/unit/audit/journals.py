@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
-from datetime import datetime, timedelta, timezone
+from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from typing import Protocol
 from unittest import mock
@@ -67,7 +67,7 @@ class JournalWriter:
     def __init__(self, directory: Path) -> None:
         directory.mkdir(parents=True, exist_ok=True)
         self.journal = Journal(directory / "journal.jsonl")
-        self.now = datetime(2026, 11, 23, 2, 41, 7, 120_000, tzinfo=timezone.utc)
+        self.now = datetime(2026, 11, 23, 2, 41, 7, 120_000, tzinfo=UTC)
 
     def write(self, events: Iterable[Timed]) -> None:
         with (

@@ -17,7 +17,7 @@ from requorum.common import bundle, invocation
 from requorum.common.options import DECISIONS
 from requorum.common.request import Request
 
-pytestmark = pytest.mark.pythons
+pytestmark = pytest.mark.bare
 
 USAGE = 4
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from datetime import datetime, timedelta, timezone
+from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
 from cryptography import x509
@@ -32,7 +32,7 @@ def test_the_ca_keeps_its_key_and_signs_its_requests_anew(tmp_path: Path) -> Non
     assert said.exit == 0, said.stderr
     after = x509.load_pem_x509_certificate(place.read("/etc/etcd/ca/ca.crt").encode())
     assert (after.public_key(), after.subject) == (before.public_key(), before.subject)
-    soon = datetime.now(timezone.utc) + timedelta(days=1824)
+    soon = datetime.now(UTC) + timedelta(days=1824)
     for kind in ("server", "peer"):
         made = x509.load_pem_x509_certificate(place.read(f"{folder}/{kind}.crt").encode())
         assert has_issued(after, made)

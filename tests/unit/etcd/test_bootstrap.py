@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from datetime import datetime, timezone
+from datetime import UTC, datetime
 
 import pytest
 
@@ -75,9 +75,7 @@ def test_process_start_is_read_from_request_ids(version: str) -> None:
         found.append(BootstrapDetector())
         read_log(Sample(version).segments(member), found[-1].visit)
     [start] = {one.last_start for one in found}
-    recorded = datetime.fromtimestamp(
-        ((1 << 40) + (start >> 8)) / 1000, timezone.utc
-    )  # the 40-bit timestamp wrapped in 2004
+    recorded = datetime.fromtimestamp(((1 << 40) + (start >> 8)) / 1000, UTC)  # the 40-bit timestamp wrapped in 2004
     assert recorded.year >= 2026
 
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from datetime import datetime, timedelta, timezone
+from datetime import UTC, datetime, timedelta
 from typing import Any
 
 import pytest
@@ -10,7 +10,7 @@ import pytest
 from requorum.common.problems import Problem
 from requorum.etcd.bump import MARGIN, Reason, choose_amount, decide_bump, find_unbumped, restore_flags
 
-NOW = datetime(2027, 1, 1, tzinfo=timezone.utc)
+NOW = datetime(2027, 1, 1, tzinfo=UTC)
 CLOCK = 3_153_600_000_000
 """The revision that belongs to `NOW`."""
 NO_ROOM = [Problem("data-no-space", "a", "The disk is full.", "Free some space.")]

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import replace
-from datetime import datetime, timedelta, timezone
+from datetime import UTC, datetime, timedelta
 
 import pytest
 from cryptography import x509
@@ -68,7 +68,7 @@ def test_only_a_servers_own_snapshots_count_in_the_configured_directory(servers_
 
 def write_certificate(servers, host, name, days):
     key = ec.generate_private_key(ec.SECP256R1())
-    end = datetime.now(timezone.utc) + timedelta(days=days)
+    end = datetime.now(UTC) + timedelta(days=days)
     builder = x509.CertificateBuilder(x509.Name([]), x509.Name([]), key.public_key(), 1, end - timedelta(days=365), end)
     path = servers.root(host) / f"data/server/tls/etcd/{name}.crt"
     path.parent.mkdir(parents=True, exist_ok=True)

@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from contextlib import ExitStack
 from dataclasses import replace
-from datetime import datetime, timedelta, timezone
+from datetime import UTC, datetime, timedelta
 from types import SimpleNamespace
 
 import pytest
@@ -245,7 +245,7 @@ def test_the_snapshot_before_a_rejoin_names_an_unusual_port(facts, version, port
 
 
 def test_a_bump_hides_no_write_and_must_clear_an_earlier_bump():
-    made_at = datetime(2026, 1, 1, 2, tzinfo=timezone.utc)
+    made_at = datetime(2026, 1, 1, 2, tzinfo=UTC)
     bumped = Given(SimpleNamespace(revision=MARGIN + 10, last_record=10), None, is_plain=True)
     assert bumped.unbumped_revision == 10
     assert bumped.is_bumped_above(20, made_at)

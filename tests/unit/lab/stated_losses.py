@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from datetime import datetime, timedelta, timezone
+from datetime import UTC, datetime, timedelta
 
 UNKNOWN = {"extent": "unknown", "counts": None, "period": None}
 
@@ -19,4 +19,4 @@ def counted(**counts):
 
 
 def _before_now(seconds):
-    return f"{datetime.now(timezone.utc) - timedelta(seconds=seconds):%Y-%m-%dT%H:%M:%S.%fZ}"
+    return f"{datetime.now(UTC) - timedelta(seconds=seconds):%Y-%m-%dT%H:%M:%S.%fZ}"

@@ -7,7 +7,7 @@ import json
 import math
 import threading
 import time
-from datetime import datetime, timedelta, timezone
+from datetime import UTC, datetime, timedelta
 from types import SimpleNamespace
 
 import pytest
@@ -222,7 +222,7 @@ def give_account(folder, detail="", **fields):
     summary = {
         "class": "recovered",
         "changes_made": 1,
-        "recovery_started": (datetime.now(timezone.utc) - timedelta(seconds=40)).isoformat(),
+        "recovery_started": (datetime.now(UTC) - timedelta(seconds=40)).isoformat(),
         "earlier_runs": [],
         "loss": None,
         "seconds_without_writes": None,

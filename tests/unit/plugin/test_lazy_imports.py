@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-pytestmark = pytest.mark.pythons
+pytestmark = pytest.mark.bare
 
 
 def test_the_report_renderer_is_not_imported_at_startup() -> None:

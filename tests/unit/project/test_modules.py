@@ -1,4 +1,4 @@
-"""Find what ruff and mypy cannot know about a version of Python. CI runs this on the oldest and on the newest."""
+"""Find what ruff and mypy cannot know about a module. CI runs this without the extras."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-pytestmark = pytest.mark.pythons
+pytestmark = pytest.mark.bare
 
 PROJECT = Path(__file__).parents[3]
 LIBRARY = sorted(PROJECT.glob("requorum/**/*.py"))
@@ -31,8 +31,3 @@ def test_every_literal_pattern_compiles() -> None:
         if TAKES_A_PATTERN.fullmatch(ast.unparse(node.func))
     ]
     assert len([re.compile(pattern) for pattern in patterns]) > 100
-
-
-def test_ci_runs_the_oldest_python_that_the_package_accepts() -> None:
-    [oldest] = re.findall(r'requires-python = ">=([\d.]+)"', (PROJECT / "pyproject.toml").read_text(encoding="utf-8"))
-    assert f"PYTHONS=({oldest} " in (PROJECT / ".ci/run").read_text(encoding="utf-8")

@@ -20,7 +20,7 @@ from requorum.hosts.runtimes.base import Runtime
 from requorum.hosts.runtimes.registry import RUNTIMES
 from requorum.plugin.deployments import OF_THE_RUN
 
-pytestmark = pytest.mark.pythons
+pytestmark = pytest.mark.bare
 
 PROJECT = Path(__file__).parents[3]
 

@@ -13,7 +13,7 @@ import threading
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, closing, suppress
 from dataclasses import replace
-from datetime import datetime, timedelta, timezone
+from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
 import pytest
@@ -141,7 +141,7 @@ def test_new_attempts_find_a_host_that_no_dial_reaches(dead: DeadHost, monkeypat
 
 
 def named(minutes_ago: float) -> str:
-    return (datetime.now(timezone.utc) - timedelta(minutes=minutes_ago)).strftime(NAME_FORMAT)
+    return (datetime.now(UTC) - timedelta(minutes=minutes_ago)).strftime(NAME_FORMAT)
 
 
 def new_run(reports: Path, host: EtcdHost, name: str) -> Run:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 import threading
 from dataclasses import replace
-from datetime import datetime, timezone
+from datetime import UTC, datetime
 from pathlib import Path
 
 import pytest
@@ -19,7 +19,7 @@ from requorum.remote import RemoteError
 from requorum.run.checkpoints import Serving, read_checkpoints, take_checkpoint
 from requorum.run.old_copies import Voter
 
-BEGAN = datetime.fromtimestamp(1_000, timezone.utc)
+BEGAN = datetime.fromtimestamp(1_000, UTC)
 STATUS = Status(7, 1, "3.5.16", leader=2, revision=40, raft_term=2, raft_index=50, db_bytes=0, is_learner=False)
 FOLLOWER = Serving(Voter("a", 1, started_at=5, place="m"), STATUS)
 CHECKPOINT = Checkpoint("check", 1_000, 7, term=3, index=60, revision=48, members=(SeenMember("m", 1, 5),))
@@ -59,7 +59,7 @@ def write_check(runs: Path, number: int) -> Path:
 
 
 def write_backup(parent: Path, at: int, checkpoint: Checkpoint | None) -> Path:
-    taken_at = datetime.fromtimestamp(at, timezone.utc)
+    taken_at = datetime.fromtimestamp(at, UTC)
     files = {"snapshot.db": SavedFile(0, "")}
     manifest = Manifest("prod", "7", taken_at, "a", "3.5.16", 49, 1, files, consistent_index=61, checkpoint=checkpoint)
     path = parent / directory_name("prod", taken_at) / "manifest.json"

@@ -7,7 +7,7 @@ import json
 import re
 import shlex
 import time
-from datetime import datetime, timezone
+from datetime import UTC, datetime
 from pkgutil import resolve_name
 from types import SimpleNamespace
 from typing import Any
@@ -241,7 +241,7 @@ class FakeRemote:
             wal = self.variables["etcd_wal_dir"]
             return _join(f"1772330400.0 {path}" for path in self._disk if path.startswith(f"{wal}/"))
         if script == service_log.CRASH_COMMAND:
-            now = datetime.now(timezone.utc).strftime("%Y-%m-%dT%H:%M:%S%z")
+            now = datetime.now(UTC).strftime("%Y-%m-%dT%H:%M:%S%z")
             return _join(["0", *([f"{now} {self._member.last_words}"] if self._member.state is State.FAILING else [])])
         if script == service_log.CONTACT_COMMAND:
             return _join(self._member.log)

@@ -293,7 +293,7 @@ def _run_step(run: BaseRun, function: Callable, host: str, result: Result) -> No
         result.add(error.failure.problems)
         if not error.failure.problems:
             result.errors.append(f"{error.failure.expected}: {error.failure.found}")
-    except (StepSkippedError, pytest.skip.Exception):
+    except StepSkippedError, pytest.skip.Exception:
         pass
     finally:
         set_current_step(None)

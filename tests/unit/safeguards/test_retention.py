@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import json
 from dataclasses import dataclass, replace
-from datetime import datetime, timedelta, timezone
+from datetime import UTC, datetime, timedelta
 from functools import partial
 
 import pytest
@@ -76,7 +76,7 @@ class RemoteWithUptime(fake_hosts.FakeRemote):
 class ServerWithStartTimes(fake_statefulset.FakeServer):
     def __init__(self, cluster):
         super().__init__(cluster)
-        started = datetime.now(timezone.utc) - timedelta(seconds=cluster.situation.running_seconds)
+        started = datetime.now(UTC) - timedelta(seconds=cluster.situation.running_seconds)
         for pod in self.pods.values():
             pod["status"]["containerStatuses"][0]["state"]["running"]["startedAt"] = journal_time(started)
 
@@ -146,7 +146,7 @@ def test_a_backup_is_removed_only_on_evidence(back_up, situation, is_removed):
 @pytest.mark.parametrize("is_continued", [True, False])
 def test_a_monthly_backup_outlasts_its_successors(back_up, is_continued):
     """It is removed in the end although etcd has compacted. The last backup before an older copy is not."""
-    today = datetime.now(timezone.utc).day
+    today = datetime.now(UTC).day
 
     def back_up_before_this_month(situation, days):
         return back_up(situation, 24 * (today + days), Retention(monthly=2))

@@ -2,14 +2,14 @@
 
 from __future__ import annotations
 
-from datetime import datetime, timedelta, timezone
+from datetime import UTC, datetime, timedelta
 
 from requorum.statefulset.access.pod_files import survey_certificates
 from requorum.statefulset.access.surveyor import Surveyor
 from tests.unit.made_certificates import certificate
 from tests.unit.statefulset.builders import ARGUMENTS, serving, survey, workload
 
-NOW = datetime.now(timezone.utc)
+NOW = datetime.now(UTC)
 
 
 def with_tls(directory, days=99, ca_days=99):

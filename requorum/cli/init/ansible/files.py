@@ -64,7 +64,7 @@ def parse_yaml(path: Path, text: str) -> object:
     except NO_YAML as error:
         line, fault = locate_error(text, error)
         raise InitError(f"{path}:{line}: expected YAML, found {fault}.") from None
-    except (RecursionError, ValueError, OverflowError, LookupError):
+    except RecursionError, ValueError, OverflowError, LookupError:
         raise InitError(f"{path}: invalid YAML: a malformed value, or nesting that is too deep.") from None
 
 

@@ -214,7 +214,7 @@ def _list(path: Path) -> Source:
         raise InitError(f"Reading it needs {PROGRAM}, which is not installed.") from None
     except subprocess.TimeoutExpired:
         raise InitError(f"{PROGRAM} did not list it within {SECONDS} s.") from None
-    except (OSError, subprocess.CalledProcessError, ValueError):
+    except OSError, subprocess.CalledProcessError, ValueError:
         raise InitError(f"{PROGRAM} could not list it.") from None
     source, variables = Source(path, is_resolved=True), groups.pop("_meta", {}).get("hostvars", {})
     for name, content in groups.items():

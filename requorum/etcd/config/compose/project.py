@@ -114,7 +114,7 @@ def parse_rendered(output: str, project: Project, volumes: Mapping[str, Volume])
     """Parse the output of `docker compose config --format json`, given what Docker reports about volumes. Raises ConfigError."""
     try:
         return _service(json.loads(output.replace("$$", "$")), project, volumes)
-    except (ValueError, KeyError, TypeError, AttributeError):
+    except ValueError, KeyError, TypeError, AttributeError:
         raise ConfigError(f"`docker compose config` did not describe the service {project.service} in JSON.") from None
 
 

@@ -15,7 +15,7 @@ from collections.abc import Mapping
 from functools import lru_cache
 from mmap import MADV_DONTNEED, mmap
 from types import MappingProxyType
-from typing import NamedTuple, TypeAlias
+from typing import NamedTuple
 
 from requorum.etcd.storage.protobuf import NUMBER, parse
 
@@ -45,7 +45,7 @@ class Padded(mmap):
     """By their offset. The file has zeros in their place."""
 
 
-Content: TypeAlias = bytes | mmap
+type Content = bytes | mmap
 """A complete segment, including its trailing zeros. A mapped one need not fit in memory."""
 
 
@@ -55,11 +55,11 @@ def release(content: Content) -> None:
         content.madvise(MADV_DONTNEED)
 
 
-RecordFields: TypeAlias = tuple[int, int, bytes]
+type RecordFields = tuple[int, int, bytes]
 """Type, checksum and data of a record."""
-EntryFields: TypeAlias = tuple[int, int, int, bytes]
+type EntryFields = tuple[int, int, int, bytes]
 """Index, term, type and data of an entry."""
-StateFields: TypeAlias = tuple[int, int, int]
+type StateFields = tuple[int, int, int]
 """Term, vote and commit index of a hard state."""
 
 # The first eight bytes of a record, little-endian: tag 1 with a one-byte type, then tag 2 with a five-byte checksum

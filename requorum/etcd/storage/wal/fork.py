@@ -93,7 +93,7 @@ def _find_first_difference(ours: Stretch, theirs: Stretch) -> int:
 
     def differs_up_to(index: int) -> bool:
         first = index - _COMPARED + 1
-        return not all(map(eq, ours.between(first, index), theirs.between(first, index)))
+        return not all(map(eq, ours.between(first, index), theirs.between(first, index), strict=False))
 
     if not differs_up_to(ours.last):
         return 0

@@ -11,7 +11,6 @@ from copy import deepcopy
 from dataclasses import dataclass, field
 from functools import partial
 from itertools import pairwise
-from typing import TypeAlias
 
 from requorum.etcd.storage.errors import DataError, GapError
 from requorum.etcd.storage.protobuf import Message, parse
@@ -41,7 +40,7 @@ from requorum.etcd.storage.wal.segment import (
 
 METADATA, SNAPSHOT = 1, 5  # record types; `segment` defines the others
 
-Visitor: TypeAlias = Callable[[int, int, int, bytes], None]
+type Visitor = Callable[[int, int, int, bytes], None]
 """A callback that receives the index, term, type and data of an entry."""
 
 NAME = re.compile(r"([0-9a-f]{16})-([0-9a-f]{16})\.wal")

@@ -12,7 +12,7 @@ import struct
 from collections.abc import Callable, Generator, Iterator
 from dataclasses import dataclass
 from itertools import pairwise
-from typing import NamedTuple, TypeAlias
+from typing import NamedTuple
 
 import google_crc32c
 
@@ -34,7 +34,7 @@ BATCH = 4 << 20
 BATCHED = 1 << 14
 """The most records in a batch. A small record takes more memory than its size on disk."""
 
-Skip: TypeAlias = Callable[[int, int], tuple[int, int]]
+type Skip = Callable[[int, int], tuple[int, int]]
 """Takes an offset and the checksum there, and returns those after the records that it has verified."""
 
 _BETWEEN_SKIPS = 64
@@ -69,7 +69,7 @@ class SegmentEnd:
     """The size of the file."""
 
 
-_Frame: TypeAlias = tuple[int, int, int, int, bytes]
+type _Frame = tuple[int, int, int, int, bytes]
 """A record's frame offset, the offset after its padding, and its type, checksum and data."""
 
 

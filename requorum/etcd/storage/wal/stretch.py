@@ -81,7 +81,7 @@ class Stretch:
         committed = min(last, self.commit, other.commit)
         for end in (last, committed):
             start = max(first, end - _COMPARED + 1)
-            if start <= end and all(map(eq, self.between(start, end), other.between(start, end))):
+            if start <= end and all(map(eq, self.between(start, end), other.between(start, end), strict=False)):
                 return True
         return False if first <= committed else None
 

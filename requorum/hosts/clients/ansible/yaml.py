@@ -58,7 +58,7 @@ def _root(text: str) -> yaml.Node | None:
         line, fault = locate_error(text, error)
         kind = TooLargeError if isinstance(error, YamlLimitError) else MalformedError
         raise kind(line, "YAML", fault) from None
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         raise MalformedError(1, "YAML", "a number, date or escape that is not valid") from None
 
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import time
 from collections.abc import Collection
 from dataclasses import replace
-from datetime import datetime, timezone
+from datetime import UTC, datetime
 from typing import ClassVar
 
 from requorum.common.problems import Problem
@@ -215,5 +215,5 @@ def _has_expired(lease: Lease) -> bool:
     """Return whether a lease has expired according to the control node's clock."""
     if not lease.ends:
         return False
-    expiry = datetime.strptime(lease.ends[:19], "%Y-%m-%dT%H:%M:%S").replace(tzinfo=timezone.utc)
+    expiry = datetime.strptime(lease.ends[:19], "%Y-%m-%dT%H:%M:%S").replace(tzinfo=UTC)
     return expiry.timestamp() <= time.time()

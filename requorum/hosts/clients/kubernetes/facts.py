@@ -10,7 +10,7 @@ import base64
 import re
 from collections.abc import Mapping
 from dataclasses import dataclass, replace
-from datetime import datetime, timezone
+from datetime import UTC, datetime
 from typing import ClassVar
 from urllib.parse import urlsplit
 
@@ -199,7 +199,7 @@ def parse(output: str) -> ControlPlaneHost | None:
         running=values("running"),
         copies=values("copy"),
         missing=values("missing"),
-        expired=describe_expired(certificates, datetime.fromtimestamp(int("".join(values("clock"))), timezone.utc)),
+        expired=describe_expired(certificates, datetime.fromtimestamp(int("".join(values("clock"))), UTC)),
         addresses_in_files=_parse_addresses(values("address")),
         serving_names=_read_names(dict(certificates).get(config.certificate, "")),
         can_kubeadm_sign=config.certificate in values("signable"),

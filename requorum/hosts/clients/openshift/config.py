@@ -115,7 +115,7 @@ class MasterConfig:
         try:
             content = {url_list.field: url_list.urls for url_list in parse(text, verifying=True).lists}
             rest_unchanged = _content_without(text, wanted) == _content_without(self.text, wanted)
-        except (MasterConfigError, yaml.YAMLError):
+        except MasterConfigError, yaml.YAMLError:
             # This includes text that only libyaml rejects.
             content, rest_unchanged = {}, False
         wrong = next(

@@ -5,7 +5,7 @@ from __future__ import annotations
 import base64
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
-from datetime import datetime, timezone
+from datetime import UTC, datetime
 from typing import ClassVar, Literal
 
 from requorum.common.parsing import utf8
@@ -202,7 +202,7 @@ def _parse_static(config: MasterConfig, lines: Sequence[tuple[str, str, str]]) -
             names = names_of(base64.b64decode(pem, validate=True))
         except ValueError:
             missing.append(f"a certificate in the file that servingInfo.certFile of {master_config.PATH} refers to")
-    now = datetime.fromtimestamp(next((int(rest) for kind, _, rest in lines if kind == "clock"), 0), timezone.utc)
+    now = datetime.fromtimestamp(next((int(rest) for kind, _, rest in lines if kind == "clock"), 0), UTC)
     return Master(
         config,
         no_proxy=tuple(name.strip() for name in no_proxy if name.strip()),

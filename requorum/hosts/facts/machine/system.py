@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
-from datetime import datetime, timezone
+from datetime import UTC, datetime
 
 from requorum.common.parsing.backup_names import ASIDE_PREFIX, BACKUP_PREFIX, BACKUP_STEM
 from requorum.common.shell import assign, shell_script
@@ -215,7 +215,7 @@ class Machine:
     @property
     def time(self) -> datetime:
         """The time of the survey by the host's own clock."""
-        return datetime.fromtimestamp(self.clock, timezone.utc)
+        return datetime.fromtimestamp(self.clock, UTC)
 
     def seconds_ahead_of(self, other: Machine) -> float:
         """Return how far this host's clock is certain to be ahead of another's, which was read at another time."""

@@ -168,7 +168,7 @@ def parse(value: str) -> Container | None:
     """Parse what `LIST` prints after `container=`. Return None for a damaged file, which Docker ignores too."""
     try:
         return _container(*(json.loads(base64.b64decode(word)) for word in value.split()))
-    except (ValueError, KeyError, TypeError, AttributeError):
+    except ValueError, KeyError, TypeError, AttributeError:
         return None
 
 

@@ -161,7 +161,7 @@ def is_of_etcd(text: str, path: str = "") -> bool:
     except bounded_yaml.YamlLimitError as error:
         line, excess = locate_error(text, error)
         raise ManifestError(f"{path}, line {line}: expected YAML, found {excess}") from None
-    except (yaml.YAMLError, ValueError):
+    except yaml.YAMLError, ValueError:
         return True
     meta = document.get("metadata") if isinstance(document, dict) else None
     if not isinstance(meta, dict):

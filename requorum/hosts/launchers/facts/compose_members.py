@@ -111,7 +111,7 @@ def _read_services(project: Project, files: Files) -> Iterator[_Service]:
             for network in filter(None, (definition.get("networks") or {}).values()):
                 names.update(network.get("aliases", ()), [network.get("ipv4_address", "")])
             yield _Service(name, rendered, frozenset(names), has_profile=bool(definition.get("profiles")))
-    except (ConfigError, ValueError, KeyError, TypeError, AttributeError):
+    except ConfigError, ValueError, KeyError, TypeError, AttributeError:
         return
 
 

@@ -325,7 +325,7 @@ def _etcd_services(text: str) -> Iterator[tuple[str, Signs]]:
     """Yield the services of a Compose file that may run etcd. Compose itself reports a file that is invalid."""
     try:
         document = yaml.load(text, yaml.BaseLoader)  # It builds only strings, and ignores tags such as `!reset`.
-    except (yaml.YAMLError, RecursionError):
+    except yaml.YAMLError, RecursionError:
         return
     services = document.get("services") if isinstance(document, dict) else None
     for name, service in services.items() if isinstance(services, dict) else ():

@@ -39,7 +39,7 @@ def _volume(answer: str) -> Volume:
     try:
         inspected = json.loads(description or "{}")
         stored = {"device": inspected.get("MountDevice", ""), "o": inspected.get("MountOpts", "")}
-    except (ValueError, AttributeError):
+    except ValueError, AttributeError:
         return Volume("")
     path = inspected.get("Mountpoint", "") if state == "reported" else path
     directory = directory_of(path, inspected.get("Driver") or "local", inspected.get("Options") or stored)

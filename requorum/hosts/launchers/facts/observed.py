@@ -138,7 +138,7 @@ def parse_record(text: str) -> ObservedSource | None:
         launcher = Launcher(**fields.pop("launcher"))
         settings = {name: Setting(**setting) for name, setting in fields.pop("settings").items()}
         return ObservedSource(launcher, launch, settings, **fields)
-    except (ValueError, KeyError, TypeError, AttributeError):
+    except ValueError, KeyError, TypeError, AttributeError:
         return None
 
 

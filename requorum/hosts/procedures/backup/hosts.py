@@ -11,7 +11,7 @@ import time
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from concurrent.futures import Executor
 from contextlib import ExitStack, contextmanager, suppress
-from datetime import datetime, timezone
+from datetime import UTC, datetime
 from functools import cache, partial
 from pathlib import Path, PurePosixPath
 from shlex import join, quote
@@ -110,7 +110,7 @@ def _find_earliest_start(reached: Sequence[HostFacts], cluster_id: int) -> datet
         if is_member and machine.uptime and len(facts.processes) == 1:
             age = facts.processes[0].age(machine.uptime)
             starts.append((machine.asked_at or time.time()) - age)
-    return datetime.fromtimestamp(min(starts), timezone.utc) if starts else None
+    return datetime.fromtimestamp(min(starts), UTC) if starts else None
 
 
 def _describe_restore(restore: Restore, marker: Marker) -> RecordedRestore:

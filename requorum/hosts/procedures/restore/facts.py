@@ -96,7 +96,7 @@ def _find_lacking_in(restored: Keyless, remote: Remote, snap: str, wal: str) -> 
                 keyless = keyless.after(stretches)
     except LocalDiskFullError:
         raise
-    except (DataError, RemoteError):
+    except DataError, RemoteError:
         return _UNREAD
     return find_lacking(restored, keyless)
 
@@ -122,5 +122,5 @@ def has_newest_record(remote: Remote, snap: str, snapshot: Snapshot) -> bool:
     try:
         record = read_local(snapshot.local_path, read_record(b"\xff"))
         return record is not None and record == read_database(remote, snap, read_record(record[1]))
-    except (DataError, RemoteError, OSError):
+    except DataError, RemoteError, OSError:
         return False

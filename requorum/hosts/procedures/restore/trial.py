@@ -300,7 +300,7 @@ def _describe_difference(answer: str, snapshot: Snapshot) -> str:
     """Return how the sandbox's response differs from the snapshot; empty if it does not."""
     try:
         count = int(json.loads(answer).get("count", 0))
-    except (ValueError, AttributeError, TypeError):
+    except ValueError, AttributeError, TypeError:
         return "The sandbox's response is not a list of keys."
     if count != snapshot.key_count:
         return f"The sandbox served {count} keys, but the file has {snapshot.key_count}."

@@ -140,7 +140,7 @@ class Learner:
         result = self._cluster.run.remotes[etcd.name].run(script, seconds=seconds + 10)
         try:
             return int(json.loads(result.stdout).get("count", 0))  # not limited by --limit; omitted if it is 0
-        except (ValueError, AttributeError):
+        except ValueError, AttributeError:
             if LEARNER_REFUSAL not in result.stderr:
                 self._revision = 0  # it may have been compacted, so the next check writes again and uses a new revision
             output = result.stderr.strip() or result.stdout[:200]
@@ -179,7 +179,7 @@ def read_catch_up(run: Run, etcd: EtcdMember) -> tuple[int, ...]:
 """)
     try:
         return tuple(map(int, run.remotes[etcd.name].run(script, seconds=15).stdout.split()))
-    except (RemoteError, ValueError):
+    except RemoteError, ValueError:
         return ()
 
 

@@ -79,7 +79,7 @@ def count_keys(remote: Remote, facts: HostFacts, revision: int = 0) -> tuple[int
     try:  # not recorded: the output has a key
         answer = json.loads(remote.run(command, seconds=seconds + 10).stdout)
         return int(answer.get("count", 0)), int(answer.get("header", {}).get("revision", 0))
-    except (RemoteError, ValueError, AttributeError):
+    except RemoteError, ValueError, AttributeError:
         return None
 
 
@@ -153,7 +153,7 @@ def has_same_hash(remote: Remote, facts: HostFacts, file: DatabaseFile, bumped_t
         require_revision(remote, revision)
         is_same = _compare_hashkv(remote, facts, file, bumped_to)
         return _compare_checksums(remote, facts, file, revision) if is_same is None else is_same
-    except (RemoteError, ValueError):
+    except RemoteError, ValueError:
         return False
 
 
@@ -168,7 +168,7 @@ def has_hashes_of_copy(remote: Remote, facts: HostFacts, file: DatabaseFile, cop
         if served is None or served.value != copy.hash.value:
             return False
         return bool(_is_hash_of(file, copy.base_hash, 0))
-    except (RemoteError, ValueError):
+    except RemoteError, ValueError:
         return False
 
 

@@ -65,7 +65,7 @@ def _ask(remote: Remote, revision: int, size: int) -> _Answer | None:
     output = remote.run(harmless(command), seconds=2 * seconds + 30).stdout
     try:
         return _Answer(parse_hash(output), json.loads(output)[0]["HashKV"]["header"]["revision"])
-    except (ValueError, KeyError):
+    except ValueError, KeyError:
         return None
 
 
@@ -79,6 +79,6 @@ def _read_test_record(remote: Remote, revision: int) -> bytes:
                 key = base64.b64decode(item["key"])
                 value = base64.b64decode(item["value"])
                 return name + encode(key, revision, revision, item["version"], value)
-    except (ValueError, KeyError, TypeError):
+    except ValueError, KeyError, TypeError:
         pass
     return b""

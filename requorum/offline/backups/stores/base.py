@@ -10,7 +10,7 @@ import time
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, contextmanager
-from datetime import datetime, timezone
+from datetime import UTC, datetime
 from pathlib import Path
 
 from requorum.common.files import Digest
@@ -86,7 +86,7 @@ class Store(ABC):
 
     def _unused_name(self, is_used: Callable[[str], bool]) -> tuple[str, datetime]:
         while True:
-            now = datetime.now(timezone.utc).replace(microsecond=0)
+            now = datetime.now(UTC).replace(microsecond=0)
             if not is_used(name := directory_name(self.cluster, now)):
                 return name, now
             time.sleep(0.1)  # the previous backup began in this second

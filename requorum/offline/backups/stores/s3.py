@@ -176,7 +176,7 @@ class S3Store(Store):
         try:  # both times are the server's, so a wrong clock on either machine does no harm
             now = parsedate_to_datetime(head["ResponseMetadata"]["HTTPHeaders"]["date"])
             return bool(now - head["LastModified"] >= ABANDONED_AFTER)
-        except (KeyError, ValueError, TypeError):
+        except KeyError, ValueError, TypeError:
             return False
 
     def _delete_files(self, name: str) -> None:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import textwrap
 from collections.abc import Iterable, Iterator, Sequence
-from datetime import datetime, timezone
+from datetime import UTC, datetime
 from typing import Any, NamedTuple
 
 from requorum.common import invocation
@@ -139,7 +139,7 @@ def _choose_bump(snapshot: Inspection) -> int:
     image = snapshot.database.image
     record = serve_image(read_record(b"\xff" * 17), image) if image else None
     last_record = revision_of(record[1])[0] if record else 1
-    return choose_amount(last_record, snapshot.highest_revision, datetime.now(timezone.utc))
+    return choose_amount(last_record, snapshot.highest_revision, datetime.now(UTC))
 
 
 def warn_of_divergence(inputs: Sequence[Inspection]) -> str:

@@ -57,7 +57,7 @@ def make_manifest(value: bytes) -> Manifest:
         kept = {field: metadata[field] for field in _KEPT_METADATA if metadata.get(field)}
         document = {"apiVersion": body["apiVersion"], "kind": body["kind"], "metadata": kept, **body}
         text = yaml.dump(document, Dumper=_Dumper, sort_keys=False, allow_unicode=True, width=1 << 30)
-    except (DataError, ValueError, LookupError, TypeError, AttributeError, RecursionError):
+    except DataError, ValueError, LookupError, TypeError, AttributeError, RecursionError:
         raise NoObjectError from None
     return Manifest(text, owners)
 

@@ -6,7 +6,7 @@ import os
 import struct
 from collections.abc import Iterable, Mapping
 from pathlib import Path
-from typing import BinaryIO, TypeAlias
+from typing import BinaryIO
 
 from requorum.common.files import sha256_of
 from requorum.etcd.storage.bolt_pages import (
@@ -22,7 +22,7 @@ from requorum.etcd.storage.bolt_pages import (
 )
 from requorum.etcd.storage.errors import DataError
 
-Items: TypeAlias = Iterable[tuple[bytes, bytes]]
+type Items = Iterable[tuple[bytes, bytes]]
 """Keys and values, in ascending order of the keys."""
 
 _FREELIST_PAGE = 2

@@ -6,7 +6,7 @@ import re
 from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import dataclass, field
-from typing import NamedTuple, TypeAlias
+from typing import NamedTuple
 
 from requorum.etcd.storage import bolt_pages as bolt
 from requorum.etcd.storage.auth_store import read_auth_store
@@ -16,7 +16,7 @@ from requorum.etcd.storage.patroni import json_object
 from requorum.etcd.storage.protobuf import parse
 from requorum.offline.salvage.rescue.pages import MAX_REVISION, Pages
 
-Items: TypeAlias = dict[bytes, bytes]
+type Items = dict[bytes, bytes]
 
 _MAX_ROOTS = 8
 """How many of the newest root pages are examined."""

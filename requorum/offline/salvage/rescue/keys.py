@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections import defaultdict
 from dataclasses import dataclass
-from typing import NamedTuple, TypeAlias
+from typing import NamedTuple
 
 from requorum.etcd.storage.key_order import KeyOrder
 from requorum.etcd.storage.requests import Put, read_request
@@ -23,7 +23,7 @@ class WalValue(NamedTuple):
     """Which of the entry's puts has it, in the order of `puts_of`."""
 
 
-Source: TypeAlias = "Record | WalValue"
+type Source = Record | WalValue
 
 
 @dataclass(slots=True)

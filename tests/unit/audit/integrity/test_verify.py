@@ -11,7 +11,7 @@ import shutil
 import subprocess
 from collections.abc import Callable
 from dataclasses import replace
-from datetime import datetime, timezone
+from datetime import UTC, datetime
 from pathlib import Path
 
 import pytest
@@ -366,7 +366,7 @@ def backup(tmp_path: Path) -> Path:
     files = {path.name: SavedFile.of(path) for path in tmp_path.iterdir()}
     saved = read_saved_snapshot(tmp_path / "snapshot.db")
     revision, keys = saved.revision, saved.key_count
-    manifest = Manifest("prod", "c1", datetime.now(timezone.utc), "a", "3.4.23", revision, keys, files, {"b": "down"})
+    manifest = Manifest("prod", "c1", datetime.now(UTC), "a", "3.4.23", revision, keys, files, {"b": "down"})
     (tmp_path / "manifest.json").write_text(manifest.text())
     return tmp_path
 

@@ -103,18 +103,18 @@ def test_steps_that_did_not_run_keep_their_order(folder: Path) -> None:
     assert starts == sorted(set(starts))
 
 
-@pytest.mark.parametrize("node", ["", "v18.19.0"], ids=["missing", "too old"])
+@pytest.mark.parametrize("node", ["", "v24.19.0"], ids=["missing", "too old"])
 def test_without_node_there_is_one_sentence(folder: Path, programs: Path, node: str) -> None:
     if node:
         fake(programs / "node", node)
         fake(programs / "npm", "9.2.0")
     assert write_page_if_installed(folder) is None
-    with pytest.raises(AllureError, match=r"^Allure needs Node.js 20.19 or later with npm: .*extra `allure`\.$"):
+    with pytest.raises(AllureError, match=r"^Allure needs Node.js 26 or later with npm: .*extra `allure`\.$"):
         write_page(folder, print)
 
 
 def test_a_failed_installation_does_not_count_as_installed(folder: Path, programs: Path, tmp_path: Path) -> None:
-    fake(programs / "node", "v22.1.0")
+    fake(programs / "node", "v26.1.0")
     fake(
         programs / "npm", "10.0.0", "echo npm error code ENOTFOUND; echo npm error network request to it failed; exit 1"
     )

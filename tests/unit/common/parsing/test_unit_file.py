@@ -135,7 +135,7 @@ def test_random_edit_changes_that_setting_only(tmp_path: Path) -> None:
         )
         names.append(chance.choice(["o", "old", "n"]) + random_value(chance, ["d", "=", ",", "%n", "%", "[::1]", "@"]))
     before = real_systemd.load_units(tmp_path, texts)
-    after = real_systemd.load_units(tmp_path, list(map(with_name, texts, names)))
+    after = real_systemd.load_units(tmp_path, list(map(with_name, texts, names, strict=False)))
     for text, name, old, new in zip(texts, names, before, after, strict=True):
         assert repr(old).count("old'") == 1, text
         assert repr(new) == repr(old).replace("old'", f"{name}'"), (text, name)

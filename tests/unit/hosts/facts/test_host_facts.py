@@ -8,7 +8,7 @@ import shlex
 import subprocess
 from collections.abc import Callable
 from dataclasses import replace
-from datetime import datetime, timedelta, timezone
+from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
 import pytest
@@ -326,7 +326,7 @@ def test_the_last_line_of_the_error_is_kept() -> None:
 
 CONF = parse_conf(printed("healthy", "conf"))
 FOUND = certificates.parse(printed("healthy", "certificates"))
-NOW = datetime.fromtimestamp(machine.parse(printed("healthy", "machine")).clock, timezone.utc)
+NOW = datetime.fromtimestamp(machine.parse(printed("healthy", "machine")).clock, UTC)
 
 
 def test_good_certificates_have_no_problem() -> None:

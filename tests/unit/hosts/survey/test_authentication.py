@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import base64
 from dataclasses import dataclass, replace
-from datetime import datetime, timedelta, timezone
+from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
 import bcrypt
@@ -55,7 +55,7 @@ class FakeRemote:
     def run(self, command: str) -> Said:
         assert command == login.CERTIFICATE_COMMAND
         key, subject = ec.generate_private_key(ec.SECP256R1()), x509.Name.from_rfc4514_string(f"CN={self.common_name}")
-        end = datetime.fromtimestamp(machine(0).clock, timezone.utc) + timedelta(days=self.days_left)
+        end = datetime.fromtimestamp(machine(0).clock, UTC) + timedelta(days=self.days_left)
         builder = x509.CertificateBuilder(subject, subject, key.public_key(), 1, end - timedelta(days=9), end)
         made = builder.sign(key, SHA256())
         pems = (base64.b64encode(pem).decode() for pem in (made.public_bytes(Encoding.PEM), public_pem(made)))

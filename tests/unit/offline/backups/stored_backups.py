@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 import time
 from dataclasses import replace
-from datetime import datetime, timedelta, timezone
+from datetime import UTC, datetime, timedelta
 from pathlib import Path, PurePosixPath
 
 from requorum.hosts.diagnosis.verdict.diagnose import diagnose
@@ -31,7 +31,7 @@ def saved(
         (part / name).write_text(name)
     if snapshot:
         (part / "snapshot.db").write_bytes(snapshot)
-    taken_at = datetime.now(timezone.utc).replace(microsecond=0) - timedelta(hours=hours)
+    taken_at = datetime.now(UTC).replace(microsecond=0) - timedelta(hours=hours)
     files = {path.name: SavedFile.of(path) for path in part.iterdir()}
     manifest = Manifest(cluster, "c1", taken_at, "a", "3.5.16", 100, 7, files, continues_since="20200101T000000Z")
     return DirectoryStore(parent, cluster).publish(part, replace(manifest, **fields))

@@ -6,7 +6,7 @@ import base64
 import json
 from collections.abc import Sequence
 from dataclasses import dataclass, field, replace
-from datetime import datetime, timedelta, timezone
+from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from typing import Any
 
@@ -42,7 +42,7 @@ from tests.unit.offline.backups.stored_backups import inventory, saved
 
 MEMBERS = frozenset({1, 2, 3})
 CLUSTER_ID = initial_cluster_id(MEMBERS)
-LONG_AGO = datetime(2020, 1, 1, tzinfo=timezone.utc)
+LONG_AGO = datetime(2020, 1, 1, tzinfo=UTC)
 
 
 @dataclass(frozen=True)
@@ -108,7 +108,7 @@ class Site:
     def back_up(self, etcd: Etcd, accepted: str = "", keep: int | Retention = 1) -> Outcome:
         """Run `backup --keep`."""
         self.hours -= 1
-        taken_at = datetime.fromtimestamp(int(datetime.now().timestamp()) - 3600 * self.hours, timezone.utc)
+        taken_at = datetime.fromtimestamp(int(datetime.now().timestamp()) - 3600 * self.hours, UTC)
 
         class Job:
             def __init__(self, _inventory: object, staging: Staging, _cleanup: object) -> None:
@@ -263,7 +263,7 @@ def test_a_failed_comparison_does_not_keep_a_backup_for_ever(site: Site) -> None
 
 def back_up_on(site: Site, day: str, etcd: Etcd) -> Outcome:
     """Run `backup --keep-monthly 2` at about noon of a day in 2021."""
-    age = datetime.now(timezone.utc) - datetime.fromisoformat(f"2021-{day}T12:00+00:00")
+    age = datetime.now(UTC) - datetime.fromisoformat(f"2021-{day}T12:00+00:00")
     site.hours = age // timedelta(hours=1)
     return site.back_up(etcd, keep=Retention(monthly=2))
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import replace
-from datetime import datetime, timedelta, timezone
+from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
 import pytest
@@ -23,7 +23,7 @@ from tests.unit.run.backup.pruning import prune
 def after_restore(parent: Path, sha256: str, hours: float = 1, host: str = "a", cluster_id: str = "") -> Backup:
     """Publish the first backup after a restore that was `hours` ago. The cluster's data is in `parent/live`."""
     restore = Restore(sha256, "x", (RestoredMember(host, "m", ("http://192.0.2.1:2380",)),), f"t{hours}", revision=90)
-    since = f"{datetime.now(timezone.utc) - timedelta(hours=hours):%Y%m%dT%H%M%SZ}"
+    since = f"{datetime.now(UTC) - timedelta(hours=hours):%Y%m%dT%H%M%SZ}"
     record, id_ = Marker(since, "prod", host, "anna", since, restore=restore), cluster_id or f"{restore.cluster_id:x}"
     found = find_predecessors(id_, parent / "live", [record], list_backups(parent, "prod"))
     return saved(parent, hours - 0.5, cluster_id=id_, revision=90, predecessors=found)

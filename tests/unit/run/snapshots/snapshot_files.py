@@ -11,7 +11,7 @@ import lzma
 import tarfile
 import zipfile
 from collections.abc import Callable
-from datetime import datetime, timezone
+from datetime import UTC, datetime
 from pathlib import Path
 from typing import cast
 
@@ -27,7 +27,7 @@ from tests.unit.hosts.facts.samples import RECORDED, Sample, unpack
 HOST = "etcd-0.example.com"
 GOOD = Sample("3.5.16").snapshot()
 WIDE = unpack(RECORDED / "3.4.23-wide/snapshot.db.xz")
-TAKEN = datetime(2026, 3, 1, 2, 0, tzinfo=timezone.utc)
+TAKEN = datetime(2026, 3, 1, 2, 0, tzinfo=UTC)
 
 
 def outcome(value: object) -> tuple[Snapshot | None, tuple[Problem, ...]]:

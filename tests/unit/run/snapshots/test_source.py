@@ -228,7 +228,7 @@ def test_a_skipped_snapshot_prevents_the_choice(
 
 
 def test_optional_decompressors_are_not_needed_to_start() -> None:
-    blocked = ["lzma", "bz2", "_lzma", "_bz2", "_zstd", "backports.zstd"]
+    blocked = ["lzma", "bz2", "_lzma", "_bz2", "_zstd"]
     modules = "requorum.api, requorum.run.snapshots.source"
     code = f"import sys; sys.modules.update(dict.fromkeys({blocked})); import {modules}"
     assert subprocess.run([sys.executable, "-c", code], check=False).returncode == 0

@@ -193,7 +193,7 @@ class _HostBases(Bases):
                 return replace(snapshot, modified_at=None)
         except LocalDiskFullError:
             raise
-        except (RemoteError, DataError, SnapshotError):
+        except RemoteError, DataError, SnapshotError:
             pass
         return (
             f"{host} did not send a complete snapshot, so the history inside its database was not read. "

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 import os
-from datetime import datetime, timedelta, timezone
+from datetime import UTC, datetime, timedelta
 
 import pytest
 
@@ -116,7 +116,7 @@ def test_start_restarts_the_kubelet_only_for_a_missing_process(node: FakeHost) -
 def test_lease_is_released_only_if_its_holder_has_ended(
     node: FakeHost, holder: str, age: int, runs: bool, is_released: bool
 ) -> None:
-    renewed = f"{datetime.now(timezone.utc) - timedelta(seconds=age):%Y-%m-%dT%H:%M:%S.%fZ}"
+    renewed = f"{datetime.now(UTC) - timedelta(seconds=age):%Y-%m-%dT%H:%M:%S.%fZ}"
     identity = f"{os.uname().nodename if holder == 'own' else 'other'}_1234"
     lease = {"metadata": {"resourceVersion": "77"}, "spec": {"holderIdentity": identity, "renewTime": renewed}}
     node.write("lease", json.dumps(lease, separators=(",", ":")))

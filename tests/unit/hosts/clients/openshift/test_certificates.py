@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import subprocess
-from datetime import datetime, timedelta, timezone
+from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
 from requorum.hosts.clients.openshift import facts as openshift_facts
@@ -12,7 +12,7 @@ from tests.unit.made_certificates import certificate, encoded, public
 
 def test_expired_certificates_are_reported(tmp_path: Path) -> None:
     """A running API server keeps its connections, but a restarted one opens new ones. The admin certificate lasts two years."""
-    long_ago = datetime.now(timezone.utc) - timedelta(days=9)
+    long_ago = datetime.now(UTC) - timedelta(days=9)
     old, new = (certificate("leaf", "ca", begins=long_ago, days=days) for days in (1, 99))
     for file, pem in (("client.crt", old), ("api.crt", new), ("ca.crt", old + new), ("client.key", public("leaf"))):
         (tmp_path / file).write_bytes(pem)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from datetime import datetime, timezone
+from datetime import UTC, datetime
 
 from tests.unit.hosts.diagnosis.generated.model import Host, World
 
@@ -54,4 +54,4 @@ def show_ending(world: World, host: Host, now: float) -> str:
 
 
 def _logged(at: float, line: str) -> str:
-    return f"{datetime.fromtimestamp(at, timezone.utc):%Y-%m-%dT%H:%M:%S.%f%z} host {line}"
+    return f"{datetime.fromtimestamp(at, UTC):%Y-%m-%dT%H:%M:%S.%f%z} host {line}"

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import replace
-from datetime import datetime, timedelta, timezone
+from datetime import UTC, datetime, timedelta
 
 import pytest
 from cryptography import x509
@@ -13,7 +13,7 @@ from cryptography.hazmat.primitives.serialization import Encoding
 from requorum.etcd.tls.pem import public_pem
 from requorum.hosts.facts.pki import ca, certificate_requests, kubeadm_pki
 
-NOW = datetime(2026, 3, 1, tzinfo=timezone.utc)
+NOW = datetime(2026, 3, 1, tzinfo=UTC)
 DAY = timedelta(days=1)
 SETTINGS = (
     ("dir", ca.FOLDER),

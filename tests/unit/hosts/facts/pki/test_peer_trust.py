@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from datetime import datetime, timedelta, timezone
+from datetime import UTC, datetime, timedelta
 
 import pytest
 from cryptography import x509
@@ -13,7 +13,7 @@ from cryptography.x509.oid import NameOID
 
 from requorum.etcd.tls.certificates import CertificateFile, Certificates, trust_mismatch
 
-NOW = datetime.now(timezone.utc)
+NOW = datetime.now(UTC)
 KEYS = {name: generate_private_key(SECP256R1()) for name in ("ca", "other", "m")}
 MINE = "The peer certificate of a is not signed by a CA that b trusts."
 THEIRS = "The peer certificate of b is not signed by a CA that a trusts."

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import replace
-from datetime import datetime, timezone
+from datetime import UTC, datetime
 from types import SimpleNamespace
 
 import pytest
@@ -42,7 +42,7 @@ spec:
 
 def read(*log, more=(), now=0):
     """Parse a log with one line per second."""
-    timed = [f"{datetime.fromtimestamp(T0 + at, timezone.utc):%FT%T%z} a {line}" for at, line in enumerate(log)]
+    timed = [f"{datetime.fromtimestamp(T0 + at, UTC):%FT%T%z} a {line}" for at, line in enumerate(log)]
     return parse("\n".join([*timed, *more, f"now={T0 + (now or len(log) or 60)}"]))
 
 
@@ -122,7 +122,7 @@ def test_a_start_that_systemd_refuses_does_not_hide_the_end_before_it():
 @pytest.mark.parametrize("offset", [0.01, -0.01])
 def test_with_systemd_219_an_edit_is_ordered_within_the_second_of_the_start(tmp_path, offset):
     (conf := tmp_path / "etcd.conf").touch()
-    at = datetime.fromtimestamp(conf.stat().st_ctime + offset, timezone.utc)
+    at = datetime.fromtimestamp(conf.stat().st_ctime + offset, UTC)
     log = ["-- Logs begin at Thu 2026-01-01 --", *(f"{at:%b %d %T.%f} a {line}" for line in (START, FLAG, EXITED))]
     (tmp_path / "journal").write_text("\n".join(log))
     stand_in(tmp_path / "bin", "journalctl", f'[[ $* == *" short-precise "* ]] && cat {tmp_path}/journal')

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 import subprocess
-from datetime import datetime, timezone
+from datetime import UTC, datetime
 from pathlib import Path
 
 import pytest
@@ -14,7 +14,7 @@ from requorum.offline.logs.contact import find_leader_loss, parse_contact
 from requorum.offline.logs.scan import scan
 
 RECORDED = Path(__file__).parents[1] / "recorded" / "hosts"
-AT = datetime(2026, 11, 25, 9, 12, 3, tzinfo=timezone.utc).timestamp()
+AT = datetime(2026, 11, 25, 9, 12, 3, tzinfo=UTC).timestamp()
 
 
 @pytest.mark.parametrize(

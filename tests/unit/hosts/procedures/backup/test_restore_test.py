@@ -6,7 +6,7 @@ import json
 import pickle
 import shutil
 from dataclasses import dataclass, replace
-from datetime import datetime, timedelta, timezone
+from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from typing import Any
 
@@ -49,7 +49,7 @@ class Site:
         self.inventory.write_text(f"cluster: prod\n{members}backup:\n  to: {self.root}/to\n  max_age: 24h\n")
 
     def add_backup(self, hours: int) -> Path:
-        taken_at = datetime.now(timezone.utc).replace(microsecond=0) - timedelta(hours=hours)
+        taken_at = datetime.now(UTC).replace(microsecond=0) - timedelta(hours=hours)
         directory = self.root / "to" / directory_name("prod", taken_at)
         directory.mkdir(parents=True)
         path = directory / "snapshot.db"

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import replace
-from datetime import datetime, timedelta, timezone
+from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
 import pytest
@@ -76,7 +76,7 @@ def test_every_way_of_signing_backdates_by_more_than_clocks_may_differ(
     for change, path in ((with_database, f"{ca.ISSUED}/01.pem"), (with_key, signed_path(with_key.request))):
         change.do(place.shell)
         made = x509.load_pem_x509_certificate(place.path(path).read_bytes())
-        age = datetime.now(timezone.utc) - made.not_valid_before_utc
+        age = datetime.now(UTC) - made.not_valid_before_utc
         assert timedelta(seconds=2 * TOLERANCE_SECONDS) < age < timedelta(minutes=10)
 
 

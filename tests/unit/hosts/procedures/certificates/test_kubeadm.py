@@ -5,7 +5,7 @@ from __future__ import annotations
 import shutil
 import time
 from dataclasses import replace
-from datetime import datetime, timedelta, timezone
+from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
 import pytest
@@ -85,7 +85,7 @@ def test_a_node_without_any_file_gets_kubeadms_certificates(signer: Node, joiner
         leaf = joiner.leaf(stem)
         assert (leaf.subject.rfc4514_string(), names_in(leaf)) == (f"CN={subject}", san)
         assert list(leaf.extensions.get_extension_for_class(x509.ExtendedKeyUsage).value) == usages
-        assert leaf.not_valid_before_utc < datetime.now(timezone.utc) - timedelta(minutes=4)
+        assert leaf.not_valid_before_utc < datetime.now(UTC) - timedelta(minutes=4)
         assert has_issued(signer.leaf("etcd/ca"), leaf)
     assert not joiner.path(f"{PKI}/etcd/ca.key").exists()
     assert sorted(signer.path(f"{PKI}/etcd").iterdir()) == ca_files
