@@ -3,8 +3,6 @@
 The fixture has to be here. Anywhere else, testinfra's own `host` takes precedence, and that is the control node.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 import pytest

@@ -1,7 +1,5 @@
 """Copy the runbook and what belongs to it into the wheel. The top level of the repository stays the only source."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from hatchling.builders.hooks.plugin.interface import BuildHookInterface

@@ -1,7 +1,5 @@
 """How the control node reaches a lab's hosts: directly, or over a link. The hosts stay near each other."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from pathlib import Path
 from typing import Any

@@ -1,7 +1,5 @@
 """`python -m bench.backup`: compare an encrypted backup to S3 with a script of etcdctl, zstd, age and rclone."""
 
-from __future__ import annotations
-
 import argparse
 import json
 import os

@@ -1,7 +1,5 @@
 """Read the CPU time of control groups."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from pathlib import Path
 

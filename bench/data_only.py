@@ -1,7 +1,5 @@
 """`python -m bench.data_only`: compare a recovery that changes only data with one under systemd. See `--help`."""
 
-from __future__ import annotations
-
 import argparse
 import json
 import statistics

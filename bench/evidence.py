@@ -1,7 +1,5 @@
 """Give every measured run the same evidence to write."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 from pathlib import Path

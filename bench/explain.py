@@ -3,8 +3,6 @@
 grep only counts the lines that have any of the same phrases. Exits with 1 if a log takes over 10 s of CPU for each 100 MB.
 """
 
-from __future__ import annotations
-
 import argparse
 import os
 import random

@@ -4,8 +4,6 @@ The saved data consists of each member's WAL and raft snapshots, one database fo
 members' addresses, so it fits only a lab with the same network number.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import random

@@ -1,7 +1,5 @@
 """`python bench/fleet.py`: time `requorum check` on distant hosts, and on ten clusters. See `--help`."""
 
-from __future__ import annotations
-
 import argparse
 import logging
 import socket

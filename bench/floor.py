@@ -1,7 +1,5 @@
 """Measure the floor, a recovery by the bare commands, by running `floor.sh` on a lab."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from tempfile import TemporaryDirectory
 

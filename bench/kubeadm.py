@@ -1,7 +1,5 @@
 """`python bench/kubeadm.py`: compare the recovery of a kubeadm cluster with the plain commands. See `--help`."""
 
-from __future__ import annotations
-
 import sys
 from pathlib import Path
 

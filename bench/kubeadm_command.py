@@ -1,7 +1,5 @@
 """The command line and output of the kubeadm benchmark."""
 
-from __future__ import annotations
-
 import argparse
 import statistics
 from collections.abc import Sequence

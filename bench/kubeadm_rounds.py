@@ -1,7 +1,5 @@
 """One round of the kubeadm benchmark: recover from the same failure with the plain commands and with Requorum."""
 
-from __future__ import annotations
-
 import math
 import os
 from collections.abc import Callable

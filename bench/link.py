@@ -1,7 +1,5 @@
 """A link that makes the control node seem distant. It consists of TCP relays on loopback."""
 
-from __future__ import annotations
-
 import argparse
 import queue
 import re

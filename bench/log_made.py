@@ -1,7 +1,5 @@
 """Generate a WAL as etcd writes it under load: puts, usually each followed by the commit index."""
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Iterator
 from itertools import accumulate

@@ -1,7 +1,5 @@
 """The benchmark of every command: its options, and the order of its runs."""
 
-from __future__ import annotations
-
 import argparse
 import os
 import shutil

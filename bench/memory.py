@@ -1,7 +1,5 @@
 """Sample the memory of processes from /proc."""
 
-from __future__ import annotations
-
 import math
 import threading
 import time

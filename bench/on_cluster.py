@@ -1,7 +1,5 @@
 """Measure and verify the commands for a healthy cluster. Each function raises LabError if a result is wrong."""
 
-from __future__ import annotations
-
 import json
 import os
 from contextlib import closing

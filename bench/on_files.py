@@ -1,7 +1,5 @@
 """Measure and verify the commands that only read files. Each function raises LabError if a result is wrong."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable
 from functools import partial

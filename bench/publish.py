@@ -1,7 +1,5 @@
 """`python -m bench.publish FILE...`: write results of `python -m bench` into docs/performance.md. See `--help`."""
 
-from __future__ import annotations
-
 import argparse
 import json
 import sys

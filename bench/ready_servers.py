@@ -1,7 +1,5 @@
 """Measure when every Kubernetes API server serves the recovered cluster."""
 
-from __future__ import annotations
-
 import threading
 import time
 from contextlib import closing

@@ -1,7 +1,5 @@
 """Break a filled cluster, recover it with the bare commands or with Requorum, and verify the result."""
 
-from __future__ import annotations
-
 import json
 import re
 import shlex

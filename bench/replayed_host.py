@@ -1,7 +1,5 @@
 """A fake host that repeats a real one's responses, so that many hosts can be checked without using this machine's CPU."""
 
-from __future__ import annotations
-
 import base64
 import re
 import socket

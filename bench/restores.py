@@ -1,7 +1,5 @@
 """Measure and verify the recoveries of a cluster that has lost its data. Each raises LabError if a result is wrong."""
 
-from __future__ import annotations
-
 import os
 from contextlib import closing
 from functools import partial

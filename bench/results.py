@@ -1,7 +1,5 @@
 """The rows of the benchmark's result, and how they are printed."""
 
-from __future__ import annotations
-
 import statistics
 from collections.abc import Iterator
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """Rounds of a benchmark. In each, the bare commands (the floor) and Requorum repair the same failure."""
 
-from __future__ import annotations
-
 import os
 import statistics
 import time

@@ -1,7 +1,5 @@
 """Run a checkout of Requorum as an operator would, and time it."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Sequence
 from pathlib import Path

@@ -1,7 +1,5 @@
 """`python -m bench.statefulset`: compare the rebuild of a StatefulSet with a script of kubectl and etcdutl."""
 
-from __future__ import annotations
-
 import argparse
 import itertools
 import json

@@ -1,7 +1,5 @@
 """Break down the time of a recovery by step."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, replace

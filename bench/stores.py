@@ -1,7 +1,5 @@
 """The data on which the benchmarks run: how much there is, its shape, and how it is written."""
 
-from __future__ import annotations
-
 import argparse
 import base64
 import re

@@ -4,8 +4,6 @@ A leader whose followers are paused appends writes but cannot commit them. None 
 lose nothing by dropping them and pass the same verification as the runbook.
 """
 
-from __future__ import annotations
-
 from bench.writes import PATIENCE
 from lab import Lab, LabError
 from lab.client import Client

@@ -1,7 +1,5 @@
 """Run a command and measure its time and memory."""
 
-from __future__ import annotations
-
 import os
 import shlex
 import subprocess

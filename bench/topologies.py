@@ -1,7 +1,5 @@
 """`python -m bench.topologies`: compare the time of a recovery in each topology. See `--help`."""
 
-from __future__ import annotations
-
 import argparse
 import re
 import statistics

@@ -1,7 +1,5 @@
 """One measured run of one command: by a checkout of Requorum, or by its peer, the bare commands."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The values of a benchmark's keys. How well they compress decides what a slow link costs."""
 
-from __future__ import annotations
-
 import argparse
 import json
 import math

@@ -1,7 +1,5 @@
 """Measure the time without writes, with a client that is independent of the recovery."""
 
-from __future__ import annotations
-
 import itertools
 import os
 import time

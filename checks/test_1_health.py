@@ -1,7 +1,5 @@
 """Is the cluster healthy? These checks change nothing and can run every day."""
 
-from __future__ import annotations
-
 from requorum.api import (
     ALWAYS,
     ANSWERS,

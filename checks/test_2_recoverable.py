@@ -1,7 +1,5 @@
 """Could the cluster be recovered if it lost quorum today? These checks change nothing and can run every day."""
 
-from __future__ import annotations
-
 from requorum.api import ALWAYS, ANSWERS, Cluster, Host, Role, note_each, precondition, require, skip, step
 from requorum.internal import (
     check_backup_not_shared,

@@ -1,7 +1,5 @@
 """Do the members' settings agree, and does every list of members? These checks change nothing and can run every day."""
 
-from __future__ import annotations
-
 from requorum.api import ANSWERS, Cluster, Host, Role, note_each, postcondition, require, skip, step
 from requorum.internal import (
     AnsibleGroup,

@@ -1,7 +1,5 @@
 """Do the members agree on their v2 data? This check changes nothing, and runs only if the v2 API is enabled."""
 
-from __future__ import annotations
-
 from requorum.api import ANSWERS, Cluster, Role, postcondition, step, wait_for
 from requorum.internal import V2Store, describe_left_out, skip_comparison
 

@@ -1,7 +1,5 @@
 """Is there a backup to restore, and does the cluster still have its data? These checks change nothing."""
 
-from __future__ import annotations
-
 from requorum.api import ALWAYS, ANSWERS, Cluster, Role, note_each, postcondition, require, skip, step
 from requorum.internal import compare_with_backups, inspect_newest_backup
 

@@ -1,7 +1,5 @@
 """Is the cluster slow, or nearly full? These checks change no data, and can run every day."""
 
-from __future__ import annotations
-
 from requorum.api import ALWAYS, Role, step
 from requorum.internal import verify_size, verify_speed
 

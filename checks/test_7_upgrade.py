@@ -1,7 +1,5 @@
 """Could the cluster be upgraded to etcd 3.6? This check changes nothing, and only warns."""
 
-from __future__ import annotations
-
 from requorum.api import ANSWERS, Cluster, Role, step
 from requorum.internal import verify_upgrade
 

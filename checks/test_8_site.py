@@ -1,7 +1,5 @@
 """Could a recovery use the site's own steps? This check only imports them."""
 
-from __future__ import annotations
-
 from requorum.api import ALWAYS, Cluster, precondition, require, step
 from requorum.internal import CONTROL_NODE, Roles, SiteProblems, role
 

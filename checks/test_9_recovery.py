@@ -1,7 +1,5 @@
 """Could a recovery run? This check evaluates what `--preconditions` does, and changes nothing."""
 
-from __future__ import annotations
-
 from requorum.api import ALWAYS, Verdict, precondition, step
 from requorum.internal import CONTROL_NODE, Config, Roles, require_preconditions, role
 

@@ -1,7 +1,5 @@
 """Does the Kubernetes control plane work, and could it follow a recovery? These checks change nothing."""
 
-from __future__ import annotations
-
 from requorum.api import ALWAYS, ANSWERS, Host, Role, postcondition, precondition, require, skip, step
 from requorum.internal import ControlPlane
 

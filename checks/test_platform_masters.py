@@ -1,7 +1,5 @@
 """Could the OpenShift masters follow a recovery? This check changes nothing and can run every day."""
 
-from __future__ import annotations
-
 from requorum.api import ALWAYS, Host, Role, precondition, require, step
 from requorum.internal import Masters
 

@@ -1,7 +1,5 @@
 """A test lab on one Linux machine: booted Debian hosts with etcd that can be broken and restored."""
 
-from __future__ import annotations
-
 from lab.cluster import Lab
 from lab.errors import LabError
 from lab.spec import Host, Spec

@@ -1,7 +1,5 @@
 """Entry point of `python -m lab`."""
 
-from __future__ import annotations
-
 import sys
 
 from lab.cli import main

@@ -1,7 +1,5 @@
 """Create ConfigMaps through Kubernetes' API, and check afterwards that every acknowledged one is served."""
 
-from __future__ import annotations
-
 import contextlib
 import itertools
 import os

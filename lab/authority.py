@@ -4,8 +4,6 @@ Source: OpenShift 3.11, openshift-ansible, roles/etcd/tasks/certificates/deploy_
 roles/etcd/templates/openssl_append.j2.
 """
 
-from __future__ import annotations
-
 import io
 import tarfile
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Fetch the programs that no Debian release of the lab has, and keep them in the state directory."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import tempfile

@@ -5,8 +5,6 @@ group has the same path in both trees. Guests are configured for v2 only, so the
 controllers.
 """
 
-from __future__ import annotations
-
 import errno
 import os
 import signal

@@ -18,8 +18,6 @@ are omitted because they change by themselves:
 - container units, and the process of an unhealthy etcd in a container: the node service or the Docker unit restarts it.
 """
 
-from __future__ import annotations
-
 import shlex
 
 from lab.errors import LabError

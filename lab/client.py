@@ -3,8 +3,6 @@
 It needs only the standard library, and sees etcd as an application does.
 """
 
-from __future__ import annotations
-
 import base64
 import http.client
 import json

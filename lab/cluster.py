@@ -1,7 +1,5 @@
 """The `Lab` class: build a lab, break it, save and restore its state, and remove it."""
 
-from __future__ import annotations
-
 import errno
 import os
 import shutil

@@ -1,7 +1,5 @@
 """The `compose` topology: each host has Docker and a Compose project with one member. No unit describes etcd."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from pathlib import Path
 

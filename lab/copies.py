@@ -1,7 +1,5 @@
 """Copy what a host has on disk. The host must be off or frozen."""
 
-from __future__ import annotations
-
 import shutil
 from pathlib import Path
 

@@ -4,8 +4,6 @@ A full disk is really full: the kernel returns ENOSPC to every writer. The fille
 that the host sees.
 """
 
-from __future__ import annotations
-
 import errno
 import os
 from pathlib import Path

@@ -4,8 +4,6 @@ The unit that runs etcd follows OpenShift 3.9, roles/etcd/templates/etcd.docker.
 upgraded clusters still have it.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterable
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """The `docker-run` topology: each member is a container that was created by hand. No unit or project describes it."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from lab import docker, images, layouts

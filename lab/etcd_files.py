@@ -1,7 +1,5 @@
 """Render etcd's configuration and unit file as an OpenShift 3.11 installation leaves them."""
 
-from __future__ import annotations
-
 from lab.spec import IN_CONTAINERS, Host, Spec
 
 UNIT = """\

@@ -1,7 +1,5 @@
 """Record the files in examples/: one recovery, and one damaged data directory."""
 
-from __future__ import annotations
-
 import json
 import mmap
 import os

@@ -3,8 +3,6 @@
 Source: OpenShift 3.11, roles/flannel and roles/flannel_register. flanneld is a fake: see lab/standins.
 """
 
-from __future__ import annotations
-
 import json
 import os
 from collections.abc import Iterable

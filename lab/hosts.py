@@ -1,7 +1,5 @@
 """Access to the hosts of an existing lab: commands and etcd health."""
 
-from __future__ import annotations
-
 import json
 import shlex
 from collections.abc import Iterable

@@ -9,8 +9,6 @@ OpenShift's image and has Python for the fakes. A host adds files to such an ima
 its own layer.
 """
 
-from __future__ import annotations
-
 import json
 import re
 import shlex

@@ -4,8 +4,6 @@ The kernel limits them per user, and the hosts of all labs run as root. A guest'
 no message. With too few, it keeps running but misses events.
 """
 
-from __future__ import annotations
-
 import ctypes
 import os
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Render a lab's inventory as an operator would write it."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

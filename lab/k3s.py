@@ -4,8 +4,6 @@ The first server has `--cluster-init` in its unit, and generates the token. The 
 unit. The third has `server` and the full token in config.yaml. Each has the agents' token in another place.
 """
 
-from __future__ import annotations
-
 import json
 import shlex
 from dataclasses import replace

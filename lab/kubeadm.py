@@ -4,8 +4,6 @@ There is no network plugin, kube-proxy or DNS, so the nodes stay NotReady and ru
 `lab.workloads` adds what other pods need.
 """
 
-from __future__ import annotations
-
 import base64
 import json
 import re

@@ -1,7 +1,5 @@
 """The files of a control plane host before kubeadm runs, and what kubelet and containerd need in systemd-nspawn."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Query the Kubernetes of a lab: with kubectl on a host, or with a small API client on this machine."""
 
-from __future__ import annotations
-
 import http.client
 import json
 import shlex

@@ -4,8 +4,6 @@ The result is built once for each root file system and version. It has a `layer`
 the root file system, and `images`. As upstream, the images have no shell, and the hosts have no etcd programs.
 """
 
-from __future__ import annotations
-
 import hashlib
 import io
 import json

@@ -1,7 +1,5 @@
 """Render the unit and the configuration files of each layout in `lab.layouts`."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from lab import compose, docker_run, etcd_files, layouts, podman, supervisord

@@ -3,8 +3,6 @@
 `lab.layout_files` renders the files of each layout.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, replace
 
 DEFAULT = "openshift"

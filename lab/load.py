@@ -10,8 +10,6 @@ Example:
     lost = writer.missing(load.acknowledged, writer.read_all(lab, "etcd-0"))
 """
 
-from __future__ import annotations
-
 import itertools
 import threading
 import time

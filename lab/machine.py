@@ -1,7 +1,5 @@
 """Power one host on and off: systemd-nspawn on an overlay, in its own control group and network namespace."""
 
-from __future__ import annotations
-
 import contextlib
 import shlex
 import socket

@@ -4,8 +4,6 @@ Source: OpenShift 3.11, roles/openshift_control_plane/templates/master.yaml.v1.j
 the tools are fakes: see lab/standins.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from pathlib import Path
 

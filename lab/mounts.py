@@ -1,7 +1,5 @@
 """Command prefixes that give a process a private mount namespace, even in a plain chroot."""
 
-from __future__ import annotations
-
 # In a plain chroot `/` is not a mount point, so its propagation cannot be set and systemd-nspawn fails. In that case,
 # bind the root below /proc, which is always a mount point, and chroot into it.
 _ENTER = """\

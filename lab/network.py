@@ -7,8 +7,6 @@ A Kubernetes host has a user namespace, from which it cannot join such a namespa
 the namespace and the cable, and the host sets its own address.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterable
 from pathlib import Path

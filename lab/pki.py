@@ -6,8 +6,6 @@ etcd-signer@<epoch> and is on the first host. In a cluster with a past, it is an
 root is on no host.
 """
 
-from __future__ import annotations
-
 import base64
 import json
 import time

@@ -1,7 +1,5 @@
 """The `podman` topology: systemd runs each member in Podman, from a Quadlet file or an ordinary unit."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from lab import images, layouts

@@ -3,8 +3,6 @@
 Source: roles/etcd/files/etcd.yaml, roles/openshift_control_plane/files/{apiserver,controller}.yaml and scripts/docker.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterable
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Power control for the hosts of a lab: power loss, boot and reboot."""
 
-from __future__ import annotations
-
 from lab import inotify, machine, provision, wait
 from lab.errors import LabError
 from lab.hosts import LabHosts

@@ -4,8 +4,6 @@ Those are the clusters with Kubernetes or with a past.
 Certificates and etcd's member list contain addresses, so a cluster is reused only on the same network.
 """
 
-from __future__ import annotations
-
 import hashlib
 import shutil
 import time

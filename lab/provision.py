@@ -1,7 +1,5 @@
 """Write a host's own files to its disk, which is the upper layer over the shared root file system."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import stat

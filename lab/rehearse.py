@@ -1,7 +1,5 @@
 """An end-to-end demonstration: build a cluster, write to it, break it, and recover it with the runbook."""
 
-from __future__ import annotations
-
 import contextlib
 import signal
 import subprocess

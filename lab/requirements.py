@@ -1,7 +1,5 @@
 """Check and install what this machine needs to run a lab."""
 
-from __future__ import annotations
-
 import os
 import platform
 import shutil

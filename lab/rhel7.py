@@ -3,8 +3,6 @@
 The programs are in /usr/local/bin, so a login finds them first. The lab's own commands still use Debian's.
 """
 
-from __future__ import annotations
-
 import shutil
 import tempfile
 from collections.abc import Iterator

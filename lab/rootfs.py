@@ -1,7 +1,5 @@
 """Build the root file system that all hosts share. It is built once and never modified."""
 
-from __future__ import annotations
-
 import hashlib
 import shutil
 from pathlib import Path

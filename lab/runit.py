@@ -1,7 +1,5 @@
 """Move the members of a `supervisord` lab to Debian's runit, a launcher that Requorum does not recognize."""
 
-from __future__ import annotations
-
 from lab import layouts, supervisord
 
 PACKAGE = "runit"

@@ -3,8 +3,6 @@
 They run on the host as root. They are deliberately independent of Requorum's own runtimes.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass, replace
 from pathlib import Path

@@ -1,7 +1,5 @@
 """A real S3 server on loopback: SeaweedFS from conda-forge."""
 
-from __future__ import annotations
-
 import json
 import os
 import secrets

@@ -4,8 +4,6 @@ All hosts are frozen while their disks are copied. A state is therefore what a p
 except that unsynced writes are kept too.
 """
 
-from __future__ import annotations
-
 import json
 import re
 import shutil

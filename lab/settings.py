@@ -1,7 +1,5 @@
 """A member's settings, and the forms in which the lab writes them to files."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from lab import layouts

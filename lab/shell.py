@@ -1,7 +1,5 @@
 """Run commands on this machine and report failures clearly."""
 
-from __future__ import annotations
-
 import os
 import shlex
 import subprocess

@@ -1,7 +1,5 @@
 """Make a host's disk, CPU or link really slow, for as long as a block runs."""
 
-from __future__ import annotations
-
 import os
 import queue
 import shlex

@@ -1,7 +1,5 @@
 """The specification of a lab, and the hosts that follow from it."""
 
-from __future__ import annotations
-
 import re
 from dataclasses import astuple, dataclass
 from pathlib import Path, PurePosixPath

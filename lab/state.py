@@ -4,8 +4,6 @@ A lab is recorded before anything is created. The names of all outside resources
 are derived from its record.
 """
 
-from __future__ import annotations
-
 import contextlib
 import fcntl
 import json

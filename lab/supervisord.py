@@ -1,7 +1,5 @@
 """The `supervisord` topology: Debian's supervisord runs each member, which was unpacked by hand in /opt/etcd."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from lab import layouts

@@ -4,8 +4,6 @@ Pods have routes only to the lab, and the DNS server forwards nothing. There is 
 work. The DNS server and the volume provisioner are systemd units, which start sooner and cost less than pods.
 """
 
-from __future__ import annotations
-
 import json
 import shutil
 import tempfile

@@ -4,8 +4,6 @@ A write is acknowledged if etcd returned a revision. A write that returned an er
 write is flushed to the record as one JSON line before the next begins.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import re

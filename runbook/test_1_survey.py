@@ -1,7 +1,5 @@
 """Stage 1: check the diagnosis and the hosts. These steps change nothing."""
 
-from __future__ import annotations
-
 from requorum.api import ACTS, ALWAYS, Cluster, Host, Role, note_each, precondition, require, step
 from requorum.internal import (
     Authority,

@@ -1,7 +1,5 @@
 """Stage 2: back up. A backup counts only once it has been verified."""
 
-from __future__ import annotations
-
 from requorum.api import (
     ACTS,
     LOST,

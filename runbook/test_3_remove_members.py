@@ -1,7 +1,5 @@
 """Stage 3: take the other members out of service. The forced start then drops them from the member list."""
 
-from __future__ import annotations
-
 from requorum.api import (
     ACTS,
     LOST,

@@ -4,8 +4,6 @@ Stop etcd there, commit its WAL, and start it with --force-new-cluster. Then rem
 backup, and correct the peer URLs.
 """
 
-from __future__ import annotations
-
 from requorum.api import (
     FROM_SURVIVOR,
     LOST,

@@ -1,7 +1,5 @@
 """Stage 5: add the other hosts as members, one at a time."""
 
-from __future__ import annotations
-
 from requorum.api import (
     ACTS,
     FROM_SURVIVOR,

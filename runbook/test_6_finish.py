@@ -1,7 +1,5 @@
 """Stage 6: verify the recovered cluster and clean up."""
 
-from __future__ import annotations
-
 from requorum.api import (
     ACTS,
     FROM_SURVIVOR,

@@ -4,8 +4,6 @@ A change of the member list cannot be rolled back. Step 42 makes one; with quoru
 in a restore, step 54 does.
 """
 
-from __future__ import annotations
-
 from requorum.api import (
     ABORT,
     Cluster,

@@ -1,7 +1,5 @@
 """Issue certificates for hosts that lack usable ones, if the CA is available."""
 
-from __future__ import annotations
-
 from requorum.api import (
     ACTS,
     Cluster,

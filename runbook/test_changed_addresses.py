@@ -1,7 +1,5 @@
 """Hosts that came back with another IP address, and members that advertise other peer URLs."""
 
-from __future__ import annotations
-
 from requorum.api import (
     ACTS,
     QUORUM,

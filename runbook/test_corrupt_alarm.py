@@ -1,7 +1,5 @@
 """Disarm the CORRUPT alarm, once only members with the kept data remain. Until then etcd refuses every write."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from requorum.api import (

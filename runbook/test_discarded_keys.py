@@ -1,7 +1,5 @@
 """List the keys that a run has discarded by choosing a history, replacing a member or restoring a snapshot."""
 
-from __future__ import annotations
-
 import requorum.internal as internal
 from requorum.api import ACTS, Cluster, Role, postcondition, step
 from requorum.internal import Roles, find_discarding_hosts, role

@@ -1,7 +1,5 @@
 """Hosts that have lost their data, and whose settings nothing shows while etcd is down."""
 
-from __future__ import annotations
-
 import requorum.internal as internal
 from requorum.api import (
     ABORT,

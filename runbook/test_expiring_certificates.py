@@ -1,7 +1,5 @@
 """Renew certificates before they expire, one member at a time, if `--renew-certificates` asks for it."""
 
-from __future__ import annotations
-
 from requorum.api import (
     QUORUM,
     Cluster,

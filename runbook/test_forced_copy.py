@@ -1,7 +1,5 @@
 """Force a survivor whose settings Requorum cannot edit. Step 42 starts etcd on the result."""
 
-from __future__ import annotations
-
 from requorum.api import LOST, Cluster, Host, Role, action, operations, postcondition, precondition, step
 from requorum.internal import Roles, role
 

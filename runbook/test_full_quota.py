@@ -5,8 +5,6 @@ Step 47.26 alone defragments a healthy cluster. Otherwise, space is freed after 
 and before the joins, which copy the database.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Sequence
 
 import requorum.internal as internal

@@ -1,7 +1,5 @@
 """Try the fence under a launcher that runs a script. Step 12 has read that script, but only a run shows all that it does."""
 
-from __future__ import annotations
-
 from requorum.api import ACTS, Cluster, Host, Role, action, postcondition, precondition, step, wait_until
 from requorum.internal import Roles, role, try_fence
 

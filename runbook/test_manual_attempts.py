@@ -3,8 +3,6 @@
 The hosts of a discarded history need no steps of their own: they are fenced, backed up and added like emptied hosts.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from requorum.api import (

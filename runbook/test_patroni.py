@@ -4,8 +4,6 @@ The deletion is appended to the WAL while etcd is stopped, so etcd applies it be
 A paused cluster without a primary holds no election, so it keeps the keys that it needs to be resumed.
 """
 
-from __future__ import annotations
-
 import requorum.internal as internal
 from requorum.api import (
     LOST,

@@ -1,7 +1,5 @@
 """Steps for the Ansible inventory: keep its group [etcd] in line with the member list, so no playbook undoes the recovery."""
 
-from __future__ import annotations
-
 from pathlib import PurePosixPath
 
 import requorum.internal as internal

@@ -1,7 +1,5 @@
 """Steps for Flannel: keep flanneld's endpoints in line with the member list, and verify its leases."""
 
-from __future__ import annotations
-
 import requorum.internal as internal
 from requorum.api import (
     ACTS,

@@ -1,7 +1,5 @@
 """Steps for a Kubernetes control plane: stop it while etcd is replaced, start it as early as possible, and verify it."""
 
-from __future__ import annotations
-
 import requorum.internal as internal
 from requorum.api import (
     ABORT,

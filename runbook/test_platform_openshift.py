@@ -1,7 +1,5 @@
 """Steps for OpenShift masters: keep master-config.yaml in line with the member list, and restart what reads it."""
 
-from __future__ import annotations
-
 from typing import Literal
 
 import requorum.internal as internal

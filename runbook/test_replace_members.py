@@ -4,8 +4,6 @@ The ordinary steps fence these hosts, remove their members and let them rejoin. 
 that may still be running.
 """
 
-from __future__ import annotations
-
 from requorum.api import (
     QUORUM,
     Cluster,

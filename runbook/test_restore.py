@@ -4,8 +4,6 @@ These steps take the place of the forced start and the joins. The hosts are chec
 A restored member is not ready until a quorum runs. So these steps act on all hosts at once, with or without `-n`.
 """
 
-from __future__ import annotations
-
 import requorum.internal as internal
 from requorum.api import (
     RESTORE,

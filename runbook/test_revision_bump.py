@@ -1,7 +1,5 @@
 """Raise the survivor's revision, so that clients such as Kubernetes refresh their caches."""
 
-from __future__ import annotations
-
 from requorum.api import (
     FROM_SURVIVOR,
     LOST,

@@ -4,8 +4,6 @@ etcd has replayed the WAL in a sandbox before the confirmation, and the steps of
 back up the present data first.
 """
 
-from __future__ import annotations
-
 from requorum.api import (
     RESTORE,
     Cluster,

@@ -1,7 +1,5 @@
 """What is left of the old cluster: removed members with their old data, hosts that lost their data, and learners."""
 
-from __future__ import annotations
-
 from requorum.api import (
     ACTS,
     FROM_SURVIVOR,

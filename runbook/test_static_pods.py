@@ -1,7 +1,5 @@
 """etcd as a static pod: its probes kill a member without quorum, and an edit of its manifest restarts it."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from requorum.api import (

@@ -1,7 +1,5 @@
 """Start stopped members with the data that they have, with or without quorum. Nothing is forced."""
 
-from __future__ import annotations
-
 from requorum.api import (
     FROM_SURVIVOR,
     QUORUM,

@@ -1,7 +1,5 @@
 """Bring deleted keys back into the running cluster (--undelete). etcd keeps serving, and no key is overwritten."""
 
-from __future__ import annotations
-
 import requorum.internal as internal
 from requorum.api import UNDELETE, Cluster, Host, Role, action, note_each, postcondition, precondition, require, step
 from requorum.internal import check_fetched, finish_fetches, read_revision, record_snapshot, save_snapshot

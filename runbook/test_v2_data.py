@@ -1,7 +1,5 @@
 """Keys that were written through etcd's v2 API, such as Flannel's."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from requorum.api import (

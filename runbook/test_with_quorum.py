@@ -1,7 +1,5 @@
 """Replace failed members of a cluster that has quorum. Nothing is forced, and the hosts then join as usual."""
 
-from __future__ import annotations
-
 from requorum.api import (
     ANSWERS,
     QUORUM,

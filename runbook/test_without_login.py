@@ -1,7 +1,5 @@
 """Finish a run that has started members without credentials. Only the steps with `needs_login=False` belong to it."""
 
-from __future__ import annotations
-
 from requorum.api import QUORUM, Cluster, Role, note, postcondition, step, wait_for
 from requorum.internal import Roles, Starter, role
 

@@ -1,7 +1,5 @@
 """Replace expired or wrong certificates on any member, with or without quorum."""
 
-from __future__ import annotations
-
 from requorum.api import (
     FROM_SURVIVOR,
     QUORUM,

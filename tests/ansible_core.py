@@ -1,7 +1,5 @@
 """Read an inventory with ansible-core itself, as a reference for the tests."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from ansible.inventory.manager import InventoryManager

@@ -1,7 +1,5 @@
 """Setup shared by all tests."""
 
-from __future__ import annotations
-
 import os
 import signal
 import uuid

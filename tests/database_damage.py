@@ -1,7 +1,5 @@
 """Damage the pages of an intact etcd database, as power cuts and failing disks do."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Iterable
 

@@ -4,8 +4,6 @@ The seed and the length are stored here, so a commit runs the same tests on ever
 For further rehearsals, REQUORUM_DRAW sets another seed, and REQUORUM_MINUTES sets a time in place of the length.
 """
 
-from __future__ import annotations
-
 import math
 import os
 import random

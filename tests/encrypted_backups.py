@@ -1,7 +1,5 @@
 """Encrypt backups without Requorum's writer, so that the reader is tested against the documented format."""
 
-from __future__ import annotations
-
 import importlib
 from dataclasses import replace
 from pathlib import Path

@@ -1,7 +1,5 @@
 """A server that closes every connection at once, as sshd does under MaxStartups, hosts.deny or penalties."""
 
-from __future__ import annotations
-
 import socket
 import threading
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Run a command unless no lab can run on this machine. With CI=true it always runs, so that a missing lab is a failure."""
 
-from __future__ import annotations
-
 import argparse
 import os
 

@@ -1,7 +1,5 @@
 """Build Requorum from this checkout and install it into new virtual environments."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import subprocess

@@ -3,8 +3,6 @@
 `found` may stand beside `expected`, as in an error.
 """
 
-from __future__ import annotations
-
 import ast
 import sys
 from collections.abc import Iterator

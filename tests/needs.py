@@ -1,7 +1,5 @@
 """Skip a test that needs something that this machine lacks. CI must run every test, so there it fails instead."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import subprocess

@@ -1,7 +1,5 @@
 """Rehearse each kind of recovery once with your own etcd programs. Further arguments go to pytest."""
 
-from __future__ import annotations
-
 import argparse
 import os
 import re

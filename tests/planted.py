@@ -1,7 +1,5 @@
 """Search for planted secrets in every encoding in which they could be recorded."""
 
-from __future__ import annotations
-
 import base64
 from collections.abc import Iterable
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Find ports on loopback that stay free until a server of the test listens on them."""
 
-from __future__ import annotations
-
 import atexit
 import secrets
 import socket

@@ -1,7 +1,5 @@
 """The commits that count as released. CONTRIBUTING.md says what is promised about them."""
 
-from __future__ import annotations
-
 import subprocess
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """List the keys in a database file at any revision."""
 
-from __future__ import annotations
-
 from requorum.etcd.storage.backend import Db, buckets_of, read_image, revision_of, user_key
 from requorum.etcd.storage.bolt_pages import HEAD, Bucket, newest_meta
 from requorum.etcd.storage.bolt_reader import Image, scan

@@ -3,8 +3,6 @@
 A test without such a marker gets that of its directory. CONTRIBUTING.md says which command runs each tier.
 """
 
-from __future__ import annotations
-
 import pytest
 
 TIERS = ("quick", "bare", "always", "rotating", "on_request")

@@ -1,7 +1,5 @@
 """Is the etcd of k3s or RKE2 healthy? These checks change nothing."""
 
-from __future__ import annotations
-
 from requorum.k3s.internal import (
     ALWAYS,
     On,

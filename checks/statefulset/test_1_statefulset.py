@@ -1,7 +1,5 @@
 """Is a StatefulSet's cluster healthy, and could it be recovered? These checks create and change nothing."""
 
-from __future__ import annotations
-
 from requorum.statefulset.internal import (
     ALWAYS,
     On,

@@ -1,7 +1,5 @@
 """Find the commands that an operator could copy from Requorum's output. Like the operator, this sees only the text."""
 
-from __future__ import annotations
-
 import re
 import shlex
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Build a drawn situation on a lab, and record which host has which acknowledged keys."""
 
-from __future__ import annotations
-
 import contextlib
 import shutil
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Decide how a drawn situation ended, from the operator's commands and from what etcd serves."""
 
-from __future__ import annotations
-
 import enum
 import gzip
 import re

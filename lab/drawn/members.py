@@ -4,8 +4,6 @@ A member runs either as its host's service or "by hand", in a transient unit. Th
 URLs, other names, a forced start) in the same way for every layout, and leaves the service's settings alone.
 """
 
-from __future__ import annotations
-
 import contextlib
 import hashlib
 import json

@@ -1,7 +1,5 @@
 """Find empty values and repeated paragraphs in what Requorum says. The text may be one message or a whole output."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from itertools import zip_longest

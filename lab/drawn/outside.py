@@ -1,7 +1,5 @@
 """Keep etcd from starting or from serving for a reason that has nothing to do with its data, and remove that reason."""
 
-from __future__ import annotations
-
 import shlex
 from dataclasses import dataclass
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Rehearse seeds: build each situation, act as the operator, and ask etcd how it ended."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import shutil

@@ -1,7 +1,5 @@
 """Draw a cluster and its faults from a seed. The files of the reachable voters always have the cluster's keys."""
 
-from __future__ import annotations
-
 import random
 import re
 from collections import Counter

@@ -1,7 +1,5 @@
 """Run an operator's commands against a lab, and keep their output."""
 
-from __future__ import annotations
-
 import os
 import shlex
 import subprocess

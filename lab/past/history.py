@@ -1,7 +1,5 @@
 """Write the data of a cluster with a past through a client, however etcd is deployed."""
 
-from __future__ import annotations
-
 import base64
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """Give the etcd of a lab's hosts its past."""
 
-from __future__ import annotations
-
 import shutil
 import tempfile
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """Another application's etcd, with a member on each etcd host. It has its own unit, user, ports and data directory."""
 
-from __future__ import annotations
-
 import shlex
 import shutil
 from contextlib import closing

@@ -8,8 +8,6 @@ Example:
     etcd.namespace.delete()
 """
 
-from __future__ import annotations
-
 from lab.statefulset.deployment import deploy
 from lab.statefulset.etcd import Etcd
 from lab.statefulset.load import find_lost_writes, writing

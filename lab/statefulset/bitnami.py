@@ -3,8 +3,6 @@
 It has no resource limits, affinity, ServiceAccount, NetworkPolicy or jobs, and its readiness probe starts at once.
 """
 
-from __future__ import annotations
-
 from lab.settings import variable
 from lab.statefulset import manifests
 from lab.statefulset.manifests import Manifest

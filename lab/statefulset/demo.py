@@ -1,7 +1,5 @@
 """The StatefulSet that the lab's command line deploys, describes and rehearses on."""
 
-from __future__ import annotations
-
 import shlex
 import sys
 from collections.abc import Callable

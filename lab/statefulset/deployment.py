@@ -1,7 +1,5 @@
 """Deploy etcd in a namespace."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import replace
 

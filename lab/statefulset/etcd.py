@@ -1,7 +1,5 @@
 """Query and control the members of a deployed StatefulSet."""
 
-from __future__ import annotations
-
 import json
 import os
 import signal

@@ -3,8 +3,6 @@
 A function returns once the fault is in place. What follows depends on the flavour, so wait with `Etcd.wait_down`.
 """
 
-from __future__ import annotations
-
 import shutil
 import signal
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """A proxy on loopback that makes the lab's API server as unreliable as a busy managed one."""
 
-from __future__ import annotations
-
 import json
 import random
 import select

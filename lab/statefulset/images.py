@@ -1,7 +1,5 @@
 """The image of each flavour. The fakes of Bitnami's are built on first use, from the lab's root file system."""
 
-from __future__ import annotations
-
 import hashlib
 import re
 import tempfile

@@ -1,7 +1,5 @@
 """Write to a StatefulSet in the background, and find the acknowledged writes that it has lost."""
 
-from __future__ import annotations
-
 import itertools
 from contextlib import closing
 

@@ -1,7 +1,5 @@
 """The Kubernetes objects that all flavours share."""
 
-from __future__ import annotations
-
 from lab import workloads
 from lab.settings import Settings
 from lab.statefulset.namespace import Document, document

@@ -1,7 +1,5 @@
 """A namespace that enforces the `restricted` Pod Security level, and a user who has only a Role in it."""
 
-from __future__ import annotations
-
 import base64
 import json
 import os

@@ -1,7 +1,5 @@
 """The choices with which a StatefulSet is deployed, and the names and paths that follow from them."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from lab.client import ROOT

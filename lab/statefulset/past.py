@@ -1,7 +1,5 @@
 """Give a StatefulSet the past that `lab.past` describes, and show it to a witness."""
 
-from __future__ import annotations
-
 import tempfile
 from contextlib import closing, suppress
 from pathlib import Path

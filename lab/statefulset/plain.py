@@ -1,7 +1,5 @@
 """A StatefulSet that starts etcd directly with flags, in an image without a shell."""
 
-from __future__ import annotations
-
 from lab.settings import flags
 from lab.statefulset import manifests
 from lab.statefulset.manifests import Manifest

@@ -1,7 +1,5 @@
 """Find and signal the processes of etcd's container from this machine, without the kubelet and its hooks."""
 
-from __future__ import annotations
-
 import os
 import re
 import signal

@@ -10,8 +10,6 @@ Example:
         run.exit, run.output = recover(arguments)
 """
 
-from __future__ import annotations
-
 from lab.witness.judge import Run, Witness, WitnessError, watch
 from lab.witness.scene import OnHosts, Scene
 

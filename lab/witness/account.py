@@ -3,8 +3,6 @@
 The witness writes only during runs, so it knows the time without writes within two bounds.
 """
 
-from __future__ import annotations
-
 import itertools
 import json
 import re

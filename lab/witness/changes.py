@@ -3,8 +3,6 @@
 No key is written twice here, so its state afterwards shows whether that write was kept.
 """
 
-from __future__ import annotations
-
 import base64
 import itertools
 import os

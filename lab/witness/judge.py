@@ -9,8 +9,6 @@
 5. The run's account of the loss, the time without writes and the open tasks is true (`lab.witness.account`).
 """
 
-from __future__ import annotations
-
 import itertools
 import math
 import re

@@ -1,7 +1,5 @@
 """The witness's short lease, which it renews through every member, as a leader election would."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from contextlib import closing, contextmanager, suppress
 

@@ -1,7 +1,5 @@
 """The witness's load, which writes to every member throughout a run."""
 
-from __future__ import annotations
-
 import itertools
 from collections.abc import Iterator
 from contextlib import closing, contextmanager

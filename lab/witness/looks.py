@@ -1,7 +1,5 @@
 """Read what a member serves, as an administrator would."""
 
-from __future__ import annotations
-
 import json
 from contextlib import closing
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Compare the `loss` of a summary.json with the writes that the kept data lacks."""
 
-from __future__ import annotations
-
 import math
 import time
 from collections.abc import Iterator, Sequence

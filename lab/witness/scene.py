@@ -1,7 +1,5 @@
 """What a witness can see of a cluster with a past."""
 
-from __future__ import annotations
-
 import hashlib
 import json
 from contextlib import closing, suppress

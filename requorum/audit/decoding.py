@@ -1,7 +1,5 @@
 """Turn parsed JSON into the dataclasses that describe a stored format, and check it against their annotations."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import MISSING, fields, is_dataclass
 from functools import cache

@@ -1,7 +1,5 @@
 """Compare the approved plan with what a run did, from the run's journal alone."""
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 from collections.abc import Iterable, Sequence

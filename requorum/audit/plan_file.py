@@ -1,7 +1,5 @@
 """plan.json: what an approver reads and `--plan-file` enforces. The keys are a stored format."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Iterable

@@ -1,7 +1,5 @@
 """Show long work: as bars below the other output on a terminal, and as a line every ten seconds in a log."""
 
-from __future__ import annotations
-
 import os
 import threading
 import time

@@ -3,8 +3,6 @@
 A directory is removed only if its own journal says that it is of that mode, and no process uses it.
 """
 
-from __future__ import annotations
-
 import shutil
 from contextlib import suppress
 from pathlib import Path

@@ -3,8 +3,6 @@
 Its modules are imported inside `main`, so that Ctrl-C during an import prints no traceback.
 """
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Sequence
 

@@ -1,7 +1,5 @@
 """`requorum backup`: take and verify a backup of a working cluster."""
 
-from __future__ import annotations
-
 import argparse
 import json
 import os

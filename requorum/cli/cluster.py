@@ -1,7 +1,5 @@
 """What the subcommands share that connect to one cluster without pytest."""
 
-from __future__ import annotations
-
 import argparse
 import sys
 from collections.abc import Callable, Collection

@@ -4,8 +4,6 @@ Each subcommand has a module, named in `COMMANDS`, with the texts of its help, `
 which returns the exit code. These modules are imported for `--help`, so they import anything slow inside `run`.
 """
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Sequence
 

@@ -1,7 +1,5 @@
 """`requorum completion`: print a completion script for a shell."""
 
-from __future__ import annotations
-
 import argparse
 import sys
 from collections.abc import Iterator

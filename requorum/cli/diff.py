@@ -1,7 +1,5 @@
 """`requorum diff`: list the keys in which two local copies of etcd's data differ."""
 
-from __future__ import annotations
-
 import argparse
 import os
 import sys

@@ -1,7 +1,5 @@
 """`requorum explain`: explain a problem code from the installed documentation, or a message or log of etcd."""
 
-from __future__ import annotations
-
 import argparse
 import difflib
 import os

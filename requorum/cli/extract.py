@@ -1,7 +1,5 @@
 """`requorum extract`: write one verified, decrypted file of a backup to standard output."""
 
-from __future__ import annotations
-
 import argparse
 import os
 import shutil

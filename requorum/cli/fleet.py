@@ -1,7 +1,5 @@
 """Run `backup` or the restore test for one cluster or for several, and deliver the metrics however it ends."""
 
-from __future__ import annotations
-
 import argparse
 import os
 import signal

@@ -1,7 +1,5 @@
 """`requorum get`: print keys from local files of etcd, as `etcdctl get` would."""
 
-from __future__ import annotations
-
 import argparse
 import os
 import sys

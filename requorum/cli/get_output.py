@@ -1,7 +1,5 @@
 """Print the keys of `requorum get` in the format that `--write-out` names."""
 
-from __future__ import annotations
-
 import argparse
 import os
 import sys

@@ -1,7 +1,5 @@
 """`requorum history`: show the revisions that can be restored, and the largest deletions among them."""
 
-from __future__ import annotations
-
 import argparse
 import os
 import sys

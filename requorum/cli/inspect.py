@@ -1,7 +1,5 @@
 """`requorum inspect`: describe local files of etcd, and say whether they are intact."""
 
-from __future__ import annotations
-
 import argparse
 import sys
 from collections.abc import Sequence

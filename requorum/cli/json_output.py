@@ -3,8 +3,6 @@
 A subcommand adds its fields to `args.document`. They are described in docs/reference/automation.md.
 """
 
-from __future__ import annotations
-
 import argparse
 import dataclasses
 import json

@@ -1,7 +1,5 @@
 """Read a log in blocks, whether it is compressed or not. Formats are recognized by content, so a pipe works too."""
 
-from __future__ import annotations
-
 import importlib
 import io
 from collections.abc import Iterator

@@ -4,8 +4,6 @@ Every sample has a `cluster` label, and no two commands write the same metric, s
 An unknown figure has no sample.
 """
 
-from __future__ import annotations
-
 import os
 import sys
 import time

@@ -1,7 +1,5 @@
 """The argument parser that every subcommand uses."""
 
-from __future__ import annotations
-
 import argparse
 import os
 import sys

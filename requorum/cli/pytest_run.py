@@ -1,7 +1,5 @@
 """`requorum check`, `plan`, `recover` and `abort`: translate their options, and call pytest."""
 
-from __future__ import annotations
-
 import argparse
 import os
 import signal

@@ -1,7 +1,5 @@
 """What `requorum get` and `requorum diff` have in common: progress, warnings and errors."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Callable
 from contextlib import AbstractContextManager, nullcontext

@@ -1,7 +1,5 @@
 """`requorum report`: render the reports that a run directory lacks."""
 
-from __future__ import annotations
-
 import argparse
 import os
 import sys

@@ -1,7 +1,5 @@
 """Collect the results of a pytest run for `--json`, `--prometheus` and `--keep`."""
 
-from __future__ import annotations
-
 import argparse
 import time
 from collections.abc import Callable, Sequence

@@ -1,7 +1,5 @@
 """`requorum salvage`: make a snapshot from copies of etcd's files."""
 
-from __future__ import annotations
-
 import argparse
 import os
 import re

@@ -1,7 +1,5 @@
 """Say what an unknown command or option may have meant. A guess is only printed, never run."""
 
-from __future__ import annotations
-
 import argparse
 import difflib
 from collections.abc import Collection, Sequence

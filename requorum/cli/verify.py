@@ -1,7 +1,5 @@
 """`requorum verify`: check a run directory against its seal, a backup against its manifest, or a snapshot."""
 
-from __future__ import annotations
-
 import argparse
 import os
 import re

@@ -1,7 +1,5 @@
 """Where the runbook, the checks, the example inventories, the documentation and the cache are."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 

@@ -5,8 +5,6 @@ Invariant: a key in the inventory allows only the losses whose row says so, beca
 A flag that a resumed run remembers counts as given. `hosts.diagnosis.remembered` recalls it only while the loss is the same.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from dataclasses import dataclass
 from enum import Enum

@@ -1,7 +1,5 @@
 """The decisions that only the operator can make, and the flags that express them."""
 
-from __future__ import annotations
-
 import re
 import shlex
 from collections.abc import Iterable

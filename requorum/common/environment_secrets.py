@@ -3,8 +3,6 @@
 Such a value can reach any text without its name, so neither the allow-list nor the deny-list would recognize it.
 """
 
-from __future__ import annotations
-
 import base64
 import json
 import os

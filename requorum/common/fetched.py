@@ -4,8 +4,6 @@ They have etcd's data and private keys, so they lie with the backups, and the ru
 the seal call each one `backup/NAME`, which is where releases up to 0.9.0 have kept it.
 """
 
-from __future__ import annotations
-
 import json
 import os
 from collections.abc import Sequence

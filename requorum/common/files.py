@@ -1,7 +1,5 @@
 """Write, hash and stream files on the control node."""
 
-from __future__ import annotations
-
 import errno
 import hashlib
 import io

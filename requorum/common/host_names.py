@@ -1,7 +1,5 @@
 """Read the name of a host as an operator types it. The screens leave out the domain, so the operator may too."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 
 

@@ -1,7 +1,5 @@
 """Suspend garbage collection during the imports at the start of a run."""
 
-from __future__ import annotations
-
 import gc
 from collections.abc import Iterator
 from contextlib import contextmanager

@@ -3,8 +3,6 @@
 A process has one current request. A worker or a simulation takes it from the run that it receives.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import shlex

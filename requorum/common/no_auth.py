@@ -3,8 +3,6 @@
 Invariant: a cluster that required a login, or may have, is opened to every client only with `--accept-no-auth`.
 """
 
-from __future__ import annotations
-
 from requorum.common.consent import Consent, LossKind
 from requorum.common.problems import Evidence, Problem
 from requorum.common.wording import rerun_with

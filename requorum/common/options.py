@@ -4,8 +4,6 @@ To add an option, add it to the table below, and add a field of the same name to
 `Decisions` instead.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from dataclasses import dataclass
 from typing import Any

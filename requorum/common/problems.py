@@ -4,8 +4,6 @@ Invariant: advice gives up a member or its data only if its problem has evidence
 that Requorum prints. That no cause was found is not evidence.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, replace
 from enum import Enum, auto

@@ -1,7 +1,5 @@
 """Run a program on the control node with a deadline."""
 
-from __future__ import annotations
-
 import os
 import signal
 from collections.abc import Mapping, Sequence

@@ -6,8 +6,6 @@ Example:
             task.advance(len(block))
 """
 
-from __future__ import annotations
-
 import itertools
 import os
 import sys

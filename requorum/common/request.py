@@ -1,7 +1,5 @@
 """What the operator has asked for on the command line, as one value."""
 
-from __future__ import annotations
-
 import re
 import shlex
 from collections.abc import Sequence

@@ -1,7 +1,5 @@
 """The figures of a rescue, as markers, journals and JSON documents store them."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from requorum.common.text import abridge

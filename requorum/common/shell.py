@@ -6,8 +6,6 @@ Example:
     script = shell_script("remote/probes/files.sh") + call("print_content", path)
 """
 
-from __future__ import annotations
-
 import re
 import shlex
 from functools import cache

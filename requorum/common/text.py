@@ -1,7 +1,5 @@
 """Format text for display. Text from hosts must not move the cursor, hide text or reverse its direction."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from itertools import pairwise

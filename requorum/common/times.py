@@ -1,7 +1,5 @@
 """Parse and format the times in a journal. All times are UTC."""
 
-from __future__ import annotations
-
 from datetime import UTC, datetime, timedelta
 
 

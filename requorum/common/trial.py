@@ -1,7 +1,5 @@
 """Keep a trial of advice from contacting any host. See `run.advice`."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 from contextvars import ContextVar

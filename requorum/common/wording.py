@@ -1,7 +1,5 @@
 """Helpers for the text of problems and evidence."""
 
-from __future__ import annotations
-
 from requorum.common.decisions import Decisions
 
 RERUN = "Then rerun."

@@ -1,7 +1,5 @@
 """etcd's alarms, and how much data a quota can hold without raising one."""
 
-from __future__ import annotations
-
 import re
 
 NOSPACE, CORRUPT = "NOSPACE", "CORRUPT"

@@ -7,8 +7,6 @@ Invariant: no revision is handed out twice. The data and the records of earlier 
 revision that follows the time, and that grows faster than any cluster can write.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
 from datetime import UTC, datetime

@@ -1,7 +1,5 @@
 """The IDs that etcd gives to the initial members of a cluster, and to the cluster."""
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Iterable
 

@@ -1,7 +1,5 @@
 """What the members of a restored cluster agree on, and the IDs that follow from it."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import dataclass
 

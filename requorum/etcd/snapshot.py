@@ -1,7 +1,5 @@
 """The snapshot of a restore, as a value."""
 
-from __future__ import annotations
-
 import hashlib
 from dataclasses import dataclass
 from pathlib import PurePosixPath

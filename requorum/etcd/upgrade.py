@@ -5,8 +5,6 @@ from the database, and refuses v2 data. Sources: etcd's guide for that upgrade, 
 in 3.6 `etcdserver/bootstrap.go`, `etcdserver/apply_v2.go` and `IsMetaStoreOnly`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Set
 from dataclasses import dataclass
 

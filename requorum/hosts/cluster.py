@@ -1,7 +1,5 @@
 """The cluster of a run whose inventory lists hosts."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path

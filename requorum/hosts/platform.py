@@ -1,7 +1,5 @@
 """The extension point for what uses etcd, and so has to follow its member list."""
 
-from __future__ import annotations
-
 from pathlib import PurePosixPath
 from typing import ClassVar, Generic, TypeVar
 

@@ -4,8 +4,6 @@ The private modules of this package hold the special cases within the steps of t
 because only this package may combine several subjects.
 """
 
-from __future__ import annotations
-
 from pkgutil import resolve_name
 from typing import TYPE_CHECKING
 

@@ -1,7 +1,5 @@
 """The special cases and the optimizations of the forced start, which its steps call as `forced_start.NAME`."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from functools import partial
 

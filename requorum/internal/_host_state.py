@@ -1,7 +1,5 @@
 """Put a host under the recovery's control and release it, including what a restore or an earlier run adds to that."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from requorum.hosts.facts.host import HostFacts

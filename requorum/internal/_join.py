@@ -1,7 +1,5 @@
 """Make one host a member, in every deployment and whatever an earlier run has left on it."""
 
-from __future__ import annotations
-
 from requorum.etcd.alarms import find_full_members, has_room
 from requorum.hosts.diagnosis.preflight.capacity import configured_quota, seconds_to_load
 from requorum.hosts.plugin.failed_join import roll_back_join

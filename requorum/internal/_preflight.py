@@ -1,7 +1,5 @@
 """Choose the checks that a host must pass, by its part in the recovery or the restore."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator
 
 from requorum.common.problems import Problem

@@ -1,7 +1,5 @@
 """The postconditions that a member serves clients. They require a write, unless the situation rules one out."""
 
-from __future__ import annotations
-
 from requorum.hosts.plugin.waiting import wait_until_healthy, wait_until_writable
 from requorum.hosts.procedures.quota.procedure import FreeSpace
 from requorum.hosts.recovery.fixtures.cluster import Cluster

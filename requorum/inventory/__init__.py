@@ -5,8 +5,6 @@ Example:
     problems = find_duplicates(inventory)  # resolves the addresses but contacts no host
 """
 
-from __future__ import annotations
-
 import hashlib
 from dataclasses import replace
 from pathlib import Path

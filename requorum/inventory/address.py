@@ -1,7 +1,5 @@
 """Check the syntax of host names and addresses. `resolve` checks whether they resolve."""
 
-from __future__ import annotations
-
 import ipaddress
 import re
 from dataclasses import dataclass

@@ -3,8 +3,6 @@
 Invariant: a block of YAML has every host. A terminal indents it, and YAML accepts that only if no sibling is left behind.
 """
 
-from __future__ import annotations
-
 import textwrap
 from collections.abc import Collection, Mapping
 

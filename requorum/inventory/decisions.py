@@ -1,7 +1,5 @@
 """Check the operator's flags against the inventory, and merge them into it."""
 
-from __future__ import annotations
-
 import difflib
 import re
 from collections.abc import Collection, Iterable, Iterator

@@ -1,7 +1,5 @@
 """Read an inventory file into YAML nodes that keep their line numbers. No object is ever constructed from a tag."""
 
-from __future__ import annotations
-
 import re
 import shlex
 import stat

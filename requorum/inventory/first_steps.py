@@ -1,7 +1,5 @@
 """The commands that follow `requorum init`, for its screen and for the top of the inventory that it writes."""
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Sequence
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Advice for a name that the inventory does not know. A guess is made only for a likely typing error or a known synonym."""
 
-from __future__ import annotations
-
 import difflib
 import re
 from collections.abc import Sequence

@@ -1,7 +1,5 @@
 """Read `hosts:` in any of its forms: a mapping, a list or a single name, each with ranges."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from dataclasses import dataclass, replace

@@ -1,7 +1,5 @@
 """The errors of `requorum init`. No inventory is written when one is raised."""
 
-from __future__ import annotations
-
 
 class InitError(Exception):
     """The command line, or a file that it refers to, cannot be used. Each argument is a line of the message."""

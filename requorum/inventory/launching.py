@@ -1,7 +1,5 @@
 """Read the fields that say how etcd is stopped and started, and which settings it has."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping
 
 from requorum.common.parsing.secrets import HARMLESS_SETTINGS

@@ -1,7 +1,5 @@
 """Read how to log in: to the hosts (`ssh:`, both global and for one host) and to etcd (`etcd.auth:`)."""
 
-from __future__ import annotations
-
 import base64
 import binascii
 import re

@@ -1,7 +1,5 @@
 """The values of a validated inventory. `requorum.inventory.load` creates them."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import Path, PurePosixPath

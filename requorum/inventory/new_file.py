@@ -1,7 +1,5 @@
 """Validate an inventory's text with the loader, and create its file. An existing file is never replaced."""
 
-from __future__ import annotations
-
 import os
 import tempfile
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Read the fields that name a file or directory on the control node."""
 
-from __future__ import annotations
-
 import os
 import re
 import stat

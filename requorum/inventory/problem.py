@@ -1,7 +1,5 @@
 """Problems in an inventory, each with its line and its fix."""
 
-from __future__ import annotations
-
 import re
 import unicodedata
 from dataclasses import dataclass

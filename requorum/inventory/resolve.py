@@ -1,7 +1,5 @@
 """Resolve names with a deadline, and find hosts that are one machine. No host is contacted."""
 
-from __future__ import annotations
-
 import socket
 from collections.abc import Callable, Collection
 from concurrent.futures import wait

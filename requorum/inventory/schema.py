@@ -1,7 +1,5 @@
 """Build an `Inventory` from YAML nodes: the type and default of every field, and the rules between fields."""
 
-from __future__ import annotations
-
 import os
 import posixpath
 import re

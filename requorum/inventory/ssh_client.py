@@ -1,7 +1,5 @@
 """Ask the OpenSSH client for the settings that it would use for a name (`ssh -G`). No host is contacted."""
 
-from __future__ import annotations
-
 import os
 import pwd
 import subprocess

@@ -1,7 +1,5 @@
 """Determine each host's SSH settings once per run: the inventory's first, then those that `ssh -G` reports."""
 
-from __future__ import annotations
-
 import getpass
 import os
 import re

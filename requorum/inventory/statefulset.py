@@ -1,7 +1,5 @@
 """The inventory of a cluster that runs in a StatefulSet."""
 
-from __future__ import annotations
-
 import os
 import re
 import shlex

@@ -3,8 +3,6 @@
 An inventory can be copied to any machine, and a local host has no host key. Its address identifies it instead.
 """
 
-from __future__ import annotations
-
 import ipaddress
 import re
 import socket

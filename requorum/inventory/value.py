@@ -4,8 +4,6 @@ A scalar is read as it is written, whatever type YAML would give it: `1.10` is n
 A reader that finds an invalid value records the problem and returns None.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace

@@ -1,7 +1,5 @@
 """The cluster of a run whose inventory lists the servers of k3s or RKE2."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from pathlib import Path

@@ -5,8 +5,6 @@ another, so that no start can bootstrap a second cluster. The commands for a hos
 The last stage removes the settings that only a join needs.
 """
 
-from __future__ import annotations
-
 import posixpath
 import re
 import shlex

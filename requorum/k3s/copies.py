@@ -1,7 +1,5 @@
 """Copy the servers' data to the control node, for the readers of `inspect` and `salvage`."""
 
-from __future__ import annotations
-
 import posixpath
 import re
 import shlex

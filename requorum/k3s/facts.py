@@ -1,7 +1,5 @@
 """Survey the servers. These hosts have no etcdctl, so curl asks etcd's JSON gateway."""
 
-from __future__ import annotations
-
 import base64
 import json
 import math

@@ -1,7 +1,5 @@
 """What can be wrong with one server, as problems. A finding without a remedy is corrected by the printed commands."""
 
-from __future__ import annotations
-
 import posixpath
 import shlex
 from collections.abc import Sequence

@@ -3,8 +3,6 @@
 A spare is a snapshot on a server, or data outside its data directory.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 

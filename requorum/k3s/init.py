@@ -1,7 +1,5 @@
 """Read the member list on a server of k3s or RKE2, for `requorum init`."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from contextlib import suppress
 

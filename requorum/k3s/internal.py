@@ -1,7 +1,5 @@
 """What the shipped steps and checks for k3s and RKE2 import. Any release may change these names."""
 
-from __future__ import annotations
-
 from requorum.common.problems import Problem
 from requorum.k3s.run import K3sRun, On
 from requorum.plugin import ALWAYS

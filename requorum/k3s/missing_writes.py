@@ -1,7 +1,5 @@
 """Give the servers' logs to the rule that finds the period in which a restore can lack writes."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace

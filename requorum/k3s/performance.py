@@ -1,7 +1,5 @@
 """Present the servers' running members to the rules about speed and size."""
 
-from __future__ import annotations
-
 import json
 import shlex
 from collections.abc import Mapping, Sequence

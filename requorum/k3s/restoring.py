@@ -1,7 +1,5 @@
 """Predict the snapshot that a restore needs, and judge the one that `--restore` names."""
 
-from __future__ import annotations
-
 import shutil
 from collections.abc import Sequence
 from contextlib import ExitStack, suppress

@@ -4,8 +4,6 @@ Invariant: a restore is advised only if a majority cannot start with its data, o
 member that may have newer data was then read or declared lost.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace

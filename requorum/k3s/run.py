@@ -1,7 +1,5 @@
 """A run on the servers of k3s or RKE2. It only reads them."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from contextlib import ExitStack
 from dataclasses import dataclass, field, replace

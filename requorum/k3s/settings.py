@@ -5,8 +5,6 @@ Invariant: no token or other secret leaves this module. The commands that read t
 A flag overrides the files in `config.yaml.d`, which override `config.yaml`, which overrides a variable.
 """
 
-from __future__ import annotations
-
 import hashlib
 import posixpath
 import re

@@ -1,7 +1,5 @@
 """What the operator has to do on the servers. `rules` decides it, and `commands` puts its next stage into words."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from requorum.common.problems import Problem

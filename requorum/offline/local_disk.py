@@ -1,7 +1,5 @@
 """Measure the room on the control node."""
 
-from __future__ import annotations
-
 import os
 import shutil
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Register the plugins of a run in its controller, in a worker or in a simulation."""
 
-from __future__ import annotations
-
 import gc
 import pickle
 import sys

@@ -3,8 +3,6 @@
 That listener would record an interrupted step as passed, and omit the steps that were never reached.
 """
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

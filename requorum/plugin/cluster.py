@@ -1,7 +1,5 @@
 """The interface through which the plugin reaches the cluster of a run: on hosts, in a StatefulSet, or in k3s."""
 
-from __future__ import annotations
-
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass

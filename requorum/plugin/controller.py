@@ -1,7 +1,5 @@
 """The process that leads a run: it surveys the hosts, asks for confirmation and reports the outcome."""
 
-from __future__ import annotations
-
 import gc
 import pickle
 import time

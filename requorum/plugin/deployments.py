@@ -3,8 +3,6 @@
 The plugin looks their classes up by name, and uses them through `ManagedCluster` and `RunHooks`.
 """
 
-from __future__ import annotations
-
 IMPLEMENTATIONS = {
     "hosts": "requorum.hosts.cluster:HostCluster",
     "statefulset": "requorum.statefulset.cluster:StatefulSetCluster",

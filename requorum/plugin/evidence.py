@@ -3,8 +3,6 @@
 The renderers are imported late, to keep the start fast.
 """
 
-from __future__ import annotations
-
 import fcntl
 import importlib
 import os

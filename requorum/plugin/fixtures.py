@@ -1,7 +1,5 @@
 """The fixtures of steps and checks, except for `host`, which conftest.py defines. Each class is imported on use."""
 
-from __future__ import annotations
-
 from pkgutil import resolve_name
 
 import pytest

@@ -4,8 +4,6 @@ The command line and the inventory are checked before the rest of Requorum is im
 conftest.py imports this module before pytest loads it, and it has no assertions: PYTEST_DONT_REWRITE
 """
 
-from __future__ import annotations
-
 import pytest
 
 from requorum.audit import stdout

@@ -4,8 +4,6 @@ With an inventory, the run has chosen the steps and their hosts. Without one, ev
 its role, and no host is contacted. `-q` keeps pytest's node IDs.
 """
 
-from __future__ import annotations
-
 import ast
 import inspect
 import itertools

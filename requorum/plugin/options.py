@@ -3,8 +3,6 @@
 The procedures are imported only where an option needs them, so that a mistake is reported at once.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import shutil

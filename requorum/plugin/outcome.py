@@ -1,7 +1,5 @@
 """Decide how a run ended: its result class, its exit code and its answer. See docs/reference/exit-codes.md."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 

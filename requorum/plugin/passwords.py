@@ -1,7 +1,5 @@
 """Get passwords and passphrases once, before any output. Pipes carry them and the SSH settings to child processes."""
 
-from __future__ import annotations
-
 import os
 import pickle
 import subprocess

@@ -4,8 +4,6 @@ Site steps need pytest for their fixtures, so `pytest runbook/ --preconditions` 
 That session has a temporary journal, from which the check keeps the commands.
 """
 
-from __future__ import annotations
-
 import tempfile
 from contextlib import redirect_stderr, redirect_stdout
 from dataclasses import replace

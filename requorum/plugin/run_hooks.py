@@ -1,7 +1,5 @@
 """The points at which a kind of cluster may add work or text to a run. Only hosts do so."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from pkgutil import resolve_name
 

@@ -3,8 +3,6 @@
 A confirmed run ignores SIGHUP, because nobody would be there to resume it.
 """
 
-from __future__ import annotations
-
 import errno
 import os
 import signal

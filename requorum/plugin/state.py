@@ -1,7 +1,5 @@
 """Access to the current run from pytest's configuration."""
 
-from __future__ import annotations
-
 import pytest
 
 from requorum.run.base_run import BaseRun

@@ -1,7 +1,5 @@
 """Describe a read whose answer Requorum cannot use: the command, its exit status and what it printed."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import TypeVar
 

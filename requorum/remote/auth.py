@@ -1,7 +1,5 @@
 """Log in to a host whose key has been verified: with keys and certificates first, then with the password."""
 
-from __future__ import annotations
-
 import re
 import shlex
 import threading

@@ -1,7 +1,5 @@
 """Read OpenSSH public keys and certificates in their wire format."""
 
-from __future__ import annotations
-
 import base64
 from datetime import UTC, datetime
 

@@ -1,7 +1,5 @@
 """The interface of a connection to a host, and how one command runs on it. SSH and local connections implement it."""
 
-from __future__ import annotations
-
 import os
 import threading
 from collections.abc import Callable, Iterator

@@ -1,7 +1,5 @@
 """The client for one host. Every command of a run goes through `Remote`, over SSH or a local connection."""
 
-from __future__ import annotations
-
 import os
 import re
 import threading

@@ -1,7 +1,5 @@
 """An SSH connection: reach the host, verify its key, log in, and run each command in a channel of its own."""
 
-from __future__ import annotations
-
 import logging
 import os
 import select

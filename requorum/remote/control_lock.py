@@ -4,8 +4,6 @@ A new run needs the lock exclusively, and then shares it with its workers. If th
 the lock until they have finished their current action.
 """
 
-from __future__ import annotations
-
 import fcntl
 import os
 import socket

@@ -1,7 +1,5 @@
 """Ask for passwords and passphrases, and keep them in this process's memory, where every `Remote` finds them."""
 
-from __future__ import annotations
-
 import getpass
 import os
 import threading

@@ -7,8 +7,6 @@ If an earlier run has found the host unreachable, the wait is shorter, and the p
 that port restores the full timeout.
 """
 
-from __future__ import annotations
-
 import socket
 import threading
 import time

@@ -3,8 +3,6 @@
 No command runs, and no host gets a second login: one that was refused counts as the result of that dial.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from concurrent.futures import FIRST_COMPLETED, Future, wait
 from contextlib import contextmanager, suppress

@@ -1,7 +1,5 @@
 """Work out where and how to log in, from the inventory's settings and those of ssh_config(5)."""
 
-from __future__ import annotations
-
 import hashlib
 import os
 import re

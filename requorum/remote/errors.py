@@ -1,7 +1,5 @@
 """Errors in reaching a host or running a command. Each says what was expected, what was found and what to do."""
 
-from __future__ import annotations
-
 from functools import partial
 
 _DISK_ERRORS = ("Input/output error", "I/O error", "Structure needs cleaning", "Bad message")

@@ -5,8 +5,6 @@ command line, and in no script that the journal records. Only scripts that menti
 exported: a script passes it to etcdctl in the environment of that one process.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterable
 from dataclasses import dataclass

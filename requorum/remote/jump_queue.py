@@ -1,7 +1,5 @@
 """Limit concurrent logins to a jump host. All hosts behind it are contacted at the same time."""
 
-from __future__ import annotations
-
 import fcntl
 import hashlib
 import threading

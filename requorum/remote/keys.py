@@ -1,7 +1,5 @@
 """Find the keys and certificates to log in with: in files and in the SSH agent."""
 
-from __future__ import annotations
-
 import base64
 import io
 import os

@@ -1,7 +1,5 @@
 """Run bash scripts on the control node as on any host, and report each one for the journal."""
 
-from __future__ import annotations
-
 import os
 import signal
 import subprocess

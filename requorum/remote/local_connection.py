@@ -5,8 +5,6 @@ operator's environment nor the working directory. It is never killed from here, 
 root: its own `timeout` enforces the deadline. Its pipes close when this process ends, which releases the host lock.
 """
 
-from __future__ import annotations
-
 import os
 import pwd
 import select

@@ -8,8 +8,6 @@ The file is locked with flock while a change is applied and while a run claims i
 line still belongs to its own run.
 """
 
-from __future__ import annotations
-
 import shlex
 from dataclasses import dataclass
 

@@ -1,7 +1,5 @@
 """Write the command with which an operator runs something on a host from the control node."""
 
-from __future__ import annotations
-
 import re
 import shlex
 

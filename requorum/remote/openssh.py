@@ -4,8 +4,6 @@ ssh gets a configuration of its own, made from the endpoint. For each host on th
 verified for the open connection. It never prompts, so it is of no use where a password or a passphrase is needed.
 """
 
-from __future__ import annotations
-
 import os
 import select
 import signal

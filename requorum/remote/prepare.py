@@ -1,7 +1,5 @@
 """Prepare the logins of a run before it prints anything: look up the SSH settings and ask for key passphrases."""
 
-from __future__ import annotations
-
 import queue
 import threading
 import time

@@ -4,8 +4,6 @@ Output is recorded only if its command declares how. The declaration belongs to 
 text is extended or edited, so a command that nobody has judged records only the size of its output.
 """
 
-from __future__ import annotations
-
 import re
 import threading
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """The deny-list, which removes recognisable secrets from free text. `common.parsing.secrets` has the allow-list."""
 
-from __future__ import annotations
-
 import base64
 import binascii
 import re

@@ -1,7 +1,5 @@
 """The results of commands."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass, field
 

@@ -8,8 +8,6 @@ an SSH channel leaves a command running.
 The login shell parses the command line, which `for_any_shell` encodes for fish and csh. What a profile prints is discarded.
 """
 
-from __future__ import annotations
-
 import base64
 import secrets
 import shlex

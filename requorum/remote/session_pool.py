@@ -7,8 +7,6 @@ If that takes long, the pool logs in again: the host lock never frees its sessio
 Opening a session takes a round trip. If that matters, spare sessions are opened while the commands before them run.
 """
 
-from __future__ import annotations
-
 import math
 import threading
 import time

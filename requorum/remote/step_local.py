@@ -3,8 +3,6 @@
 A plain context variable would not do: the threads that a step starts do not inherit it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 from contextvars import ContextVar

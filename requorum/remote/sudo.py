@@ -4,8 +4,6 @@ The password is sent only in reply to sudo's own prompt, and a command's standar
 started. So neither can be read as the other, whether or not sudo asks.
 """
 
-from __future__ import annotations
-
 import os
 import threading
 

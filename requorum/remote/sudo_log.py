@@ -5,8 +5,6 @@ On such a host, a shell of the login user stays in front of sudo and keeps the s
 data opens them through /proc. sudo still authorizes and logs every command line, and records every error stream.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 ACCEPT_VARIABLE = "REQUORUM_SUDO_LOG"

@@ -1,7 +1,5 @@
 """Make `sync FILE...` flush only those files and report a write error, also on a host that has uutils."""
 
-from __future__ import annotations
-
 import re
 
 from requorum.common.shell import shell_script

@@ -1,7 +1,5 @@
 """Temporary directories on the control node, for data that is fetched, read and discarded."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import tempfile

@@ -4,8 +4,6 @@ The backend does not derive from testinfra's paramiko backend. That one hangs wh
 connection as exit code -1, only warns about unknown host keys, and ignores ProxyJump.
 """
 
-from __future__ import annotations
-
 import platform
 import re
 from collections.abc import Callable, Iterator

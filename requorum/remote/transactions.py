@@ -1,7 +1,5 @@
 """Write the input of `etcdctl txn`, and read its output."""
 
-from __future__ import annotations
-
 import base64
 import json
 from collections.abc import Sequence

@@ -1,7 +1,5 @@
 """Send bulk data from a host, compressed only if the link is slower than gzip."""
 
-from __future__ import annotations
-
 import gzip
 import io
 import shutil

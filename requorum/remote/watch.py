@@ -12,8 +12,6 @@ script's deadline starts again. So the deadline of such a script is the longest 
 It must leave no process behind: that would inherit a copy of the error stream, and keep the command open.
 """
 
-from __future__ import annotations
-
 import re
 import shlex
 from collections.abc import Iterable

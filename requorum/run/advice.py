@@ -5,8 +5,6 @@ repeats the diagnosis on the same survey. It contacts no host, so a command that
 The commands are read from the advice itself, so that what is tried is what the operator would paste.
 """
 
-from __future__ import annotations
-
 import argparse
 import re
 import shlex

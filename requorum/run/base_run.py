@@ -1,7 +1,5 @@
 """What every run has, however etcd is deployed: its identity, its directory, its journal and its diagnosis."""
 
-from __future__ import annotations
-
 import os
 import platform
 import secrets

@@ -4,8 +4,6 @@ Invariant: a problem that asks for a decision is always part of the cause, becau
 decision. Only codes, hosts and the verdict are compared, never the wording.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 

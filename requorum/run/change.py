@@ -1,7 +1,5 @@
 """A change is a small immutable value, and repeating it is harmless. Only the executor applies it."""
 
-from __future__ import annotations
-
 import hashlib
 from abc import ABC, abstractmethod
 from collections.abc import Iterator, Sequence

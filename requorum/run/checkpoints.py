@@ -5,8 +5,6 @@ show that, because a follower may lag and a leader may have been replaced. So th
 the status is read from a member that has since served a linearizable read.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import wait
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Say what a choice between histories would lose, in the same words for hosts and for pods."""
 
-from __future__ import annotations
-
 from requorum.common.text import name_some, plural
 from requorum.etcd.storage.key_loss import KeyLoss, KeySample
 from requorum.etcd.storage.wal.fork import Writes

@@ -1,7 +1,5 @@
 """The figures by which clusters are compared: spare members, database size, certificate lifetime and backup age."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Collection, Iterator
 from dataclasses import dataclass, replace

@@ -4,8 +4,6 @@ Invariant: no copy is in the run's directory, and a recovery needs neither `back
 unencrypted copies, because it has no private key. They stay so until a run finishes, because a resumed one may need them.
 """
 
-from __future__ import annotations
-
 import os
 import secrets
 import shutil

@@ -1,7 +1,5 @@
 """The refusal to let new members copy the damaged database of a member that serves alone."""
 
-from __future__ import annotations
-
 from requorum.common import invocation
 from requorum.common.consent import LossKind, flags_for
 from requorum.common.problems import Problem

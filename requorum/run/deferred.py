@@ -1,7 +1,5 @@
 """Why a run that changes nothing defers a step, or a part of it."""
 
-from __future__ import annotations
-
 NEEDS_LOST_QUORUM = "needs lost quorum"
 
 NO_PRECONDITIONS = "the step has no preconditions"

@@ -1,7 +1,5 @@
 """What the terminal, the confirmation and the plan ask about a procedure, however etcd is deployed."""
 
-from __future__ import annotations
-
 from abc import ABC, abstractmethod
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from typing import Generic, NamedTuple, TypeVar

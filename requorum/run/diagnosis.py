@@ -1,7 +1,5 @@
 """The result of a diagnosis, as far as every deployment has it: the verdict, the survivor, the loss and the problems."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import dataclass, field, replace
 from typing import Self, TypeVar

@@ -3,8 +3,6 @@
 Invariant: a list never fails a recovery. Whatever goes wrong is recorded in its place, and the journal keeps its room.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections import Counter
 from collections.abc import Callable, Collection, Sequence

@@ -3,8 +3,6 @@
 No repair depends on this. It never raises, and it reads within a fixed budget of time and size.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Mapping
 from concurrent.futures import wait

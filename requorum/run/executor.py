@@ -3,8 +3,6 @@
 For each change it journals the intent, applies the change, and journals the outcome.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from concurrent.futures import wait

@@ -1,7 +1,5 @@
 """What `requorum history` shows, and how it is read from local files."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
 

@@ -1,7 +1,5 @@
 """The lock on the control node that keeps two runs from changing one cluster."""
 
-from __future__ import annotations
-
 from requorum.remote.control_lock import Lock
 from requorum.run.base_run import BaseRun
 

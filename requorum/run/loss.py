@@ -7,8 +7,6 @@ A `Loss` is read in three ways, so a new field may have to be handled in each:
 - `assess` gives the value for the journal and the reports. `_find_extent` decides whether it may say "none".
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from enum import Enum

@@ -18,8 +18,6 @@ Rules 1 and 3 rest on the survivor's log, so they hold only as far as its WAL is
 The period ends when the last of the other members had stopped, if all of their logs show that.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Sequence
 from dataclasses import dataclass

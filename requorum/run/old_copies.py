@@ -4,8 +4,6 @@ Invariant: Raft's rules show that nothing is lost only if a member still has wha
 of being a copy counts towards no majority, and a service log speaks for a WAL only as far as `find_kept_until` allows.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Sequence
 from dataclasses import dataclass, replace

@@ -1,7 +1,5 @@
 """Every decision that a refused run needs, and the one command that makes them."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import dataclass
 

@@ -4,8 +4,6 @@ Invariant: an acknowledged write is on a majority, so any other majority has it 
 and only if no voter has forgotten its data.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping, Sequence
 
 from requorum.etcd.storage.backend import DbMember

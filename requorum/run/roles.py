@@ -1,7 +1,5 @@
 """The names by which steps and plan files say where something runs."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection
 
 CONTROL_NODE = "bastion"

@@ -4,8 +4,6 @@ Invariant: a run journals the history that it inherits, so its journal alone giv
 A journal that cannot be read never stops a run. The site steps then run as if it did not exist.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Iterator
 from contextlib import suppress
 from dataclasses import replace

@@ -4,8 +4,6 @@ Invariant: an answer that fails or cannot be parsed stops a recovery only if `Ne
 then unknown. Neither kind is ever read as "absent" or "down".
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, replace
 from enum import Enum
 

@@ -1,7 +1,5 @@
 """Look for obstacles to etcd 3.6 in the files of serving members. Only a few kilobytes are transferred."""
 
-from __future__ import annotations
-
 import base64
 import re
 from collections.abc import Mapping, Sequence

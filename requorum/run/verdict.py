@@ -1,7 +1,5 @@
 """The verdicts. They are apart from the diagnosis, which takes long to import."""
 
-from __future__ import annotations
-
 from enum import StrEnum
 
 

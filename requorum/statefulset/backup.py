@@ -1,7 +1,5 @@
 """Fill the directory of `requorum backup` from a StatefulSet, and compare the StatefulSet with its backups."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from contextlib import ExitStack, closing, suppress
 from datetime import datetime

@@ -1,7 +1,5 @@
 """The cluster of a run whose inventory names a StatefulSet."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import replace
 from pathlib import Path

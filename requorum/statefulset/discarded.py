@@ -1,7 +1,5 @@
 """Provide the kept and the discarded data of a StatefulSet. Volumes are only read."""
 
-from __future__ import annotations
-
 import shutil
 from contextlib import ExitStack, closing, suppress
 from pathlib import Path

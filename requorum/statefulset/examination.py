@@ -1,7 +1,5 @@
 """Survey a StatefulSet until it has settled, store the diagnosis on the run, and journal both."""
 
-from __future__ import annotations
-
 import re
 import time
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """The fixtures `host` and `statefulset` of a StatefulSet's steps."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Iterable, Sequence
 from functools import partial

@@ -1,7 +1,5 @@
 """Read what `requorum history` shows of a StatefulSet. Its pods mount the claims read-only, so it needs no lock."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from contextlib import ExitStack, closing
 

@@ -1,7 +1,5 @@
 """Write the inventory for `requorum init --statefulset`. It changes nothing, but may read settings through a pod."""
 
-from __future__ import annotations
-
 from contextlib import closing
 from dataclasses import asdict, replace
 from pathlib import Path

@@ -1,7 +1,5 @@
 """What the shipped steps and checks of a StatefulSet import. Any release may change these names."""
 
-from __future__ import annotations
-
 from pathlib import PurePosixPath
 
 from requorum.common.invocation import command as command_for

@@ -1,7 +1,5 @@
 """Turn the work of a diagnosis into changes. No I/O."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass, replace
 

@@ -1,7 +1,5 @@
 """Present a StatefulSet's running members to the rules about speed and size."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable
 from contextlib import suppress

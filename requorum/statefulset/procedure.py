@@ -1,7 +1,5 @@
 """Put a run on a StatefulSet into words, for the confirmation, the plan and the outcome."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator, Mapping
 from dataclasses import replace
 from functools import partial

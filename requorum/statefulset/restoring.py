@@ -1,7 +1,5 @@
 """Make the snapshot from the stopped volumes, and compare the restored members with it."""
 
-from __future__ import annotations
-
 from contextlib import ExitStack, closing
 from dataclasses import replace
 from functools import cached_property

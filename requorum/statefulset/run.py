@@ -1,7 +1,5 @@
 """A run on a StatefulSet."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from contextlib import ExitStack, closing
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """Try the pods that a run will create or patch, before the first change."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterable
 from functools import partial

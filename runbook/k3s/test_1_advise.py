@@ -1,7 +1,5 @@
 """Tell the operator what to run on the servers of k3s or RKE2. Requorum changes nothing on them."""
 
-from __future__ import annotations
-
 from requorum.k3s.internal import ALWAYS, On, Servers, note, precondition, require, step
 
 

@@ -1,7 +1,5 @@
 """Check the verdict, and secure the state of a StatefulSet before any member is changed."""
 
-from __future__ import annotations
-
 from requorum.statefulset.internal import (
     ACTS,
     ALWAYS,

@@ -1,7 +1,5 @@
 """Keep a rebuilt cluster stopped until Patroni can safely elect a leader. The snapshot lacks its outdated keys."""
 
-from __future__ import annotations
-
 from requorum.statefulset.internal import ACTS, On, StatefulSet, postcondition, require, step
 
 

@@ -3,8 +3,6 @@
 Old and restored members never serve together: no volume gets its restored data until every one has lost its old data.
 """
 
-from __future__ import annotations
-
 from contextlib import closing
 from pathlib import PurePosixPath
 

@@ -1,7 +1,5 @@
 """Replace members and end alarms while a StatefulSet's cluster serves."""
 
-from __future__ import annotations
-
 from requorum.statefulset.internal import (
     ACTS,
     ALWAYS,

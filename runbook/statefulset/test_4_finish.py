@@ -1,7 +1,5 @@
 """Verify the recovered cluster, and leave the StatefulSet as it was."""
 
-from __future__ import annotations
-
 from requorum.statefulset.internal import (
     ACTS,
     On,

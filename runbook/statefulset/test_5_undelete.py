@@ -1,7 +1,5 @@
 """Bring deleted keys back into the running cluster (--undelete). No pod restarts, and no key is overwritten."""
 
-from __future__ import annotations
-
 from requorum.statefulset.internal import (
     UNDELETE,
     On,

@@ -1,7 +1,5 @@
 """Roll back an unfinished recovery of a StatefulSet. These steps run only with `--abort`."""
 
-from __future__ import annotations
-
 from requorum.statefulset.internal import (
     ABORT,
     On,

@@ -1,7 +1,5 @@
 """Fuzz the targets with atheris, one process at a time. Exits with a status other than 0 if anything is found."""
 
-from __future__ import annotations
-
 import argparse
 import os
 import random

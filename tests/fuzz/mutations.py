@@ -1,7 +1,5 @@
 """Mutate a file, and then usually repair its checksums, so that the reader gets to the changed bytes."""
 
-from __future__ import annotations
-
 import random
 import struct
 from collections.abc import Callable

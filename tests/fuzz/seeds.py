@@ -1,7 +1,5 @@
 """Small, valid files from which fuzzing starts. Pages have 512 bytes, so that few mutations hit unused space."""
 
-from __future__ import annotations
-
 import struct
 
 from requorum.etcd.storage.bolt_pages import BRANCH, BUCKET, HEADER, MAGIC, META, VERSION

@@ -1,7 +1,5 @@
 """What is fuzzed. A target may refuse its input only with the error that each reader documents."""
 
-from __future__ import annotations
-
 import json
 import struct
 import tempfile

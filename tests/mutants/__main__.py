@@ -1,7 +1,5 @@
 """Run the mutation tests, and write the results to reports/mutants/. Paths are relative to the checkout."""
 
-from __future__ import annotations
-
 import argparse
 import os
 import shlex

@@ -1,7 +1,5 @@
 """Apply the operators to a module. mutmut's own walk is not used, because it skips properties and tables."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Iterator
 from functools import partial

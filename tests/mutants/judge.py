@@ -3,8 +3,6 @@
 Invariant: a mutant is killed only by a test that fails with it and passes without it, each time alone in a new process.
 """
 
-from __future__ import annotations
-
 import os
 import pickle
 import sys

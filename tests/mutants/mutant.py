@@ -1,7 +1,5 @@
 """A mutant, and the two ways to put it into a process. Neither writes a file."""
 
-from __future__ import annotations
-
 import importlib
 import inspect
 import sys

@@ -1,7 +1,5 @@
 """The kinds of mutation: those of mutmut, and a few for decisions that it leaves as they are."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 import libcst as cst

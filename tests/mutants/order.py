@@ -1,7 +1,5 @@
 """Choose the tests that judge a mutant, and their order."""
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 from collections.abc import Collection, Sequence

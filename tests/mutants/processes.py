@@ -1,7 +1,5 @@
 """Run tests in a child process, so that neither a mutant nor a cache outlives them."""
 
-from __future__ import annotations
-
 import os
 import resource
 import signal

@@ -3,8 +3,6 @@
 A call before each statement records it. That is several times as fast as a tracer such as coverage.py.
 """
 
-from __future__ import annotations
-
 import ast
 import importlib
 import os

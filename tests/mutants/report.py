@@ -1,7 +1,5 @@
 """Write the results of a run, as JSON for later runs and as Markdown for people."""
 
-from __future__ import annotations
-
 import json
 from collections import Counter
 from collections.abc import Sequence

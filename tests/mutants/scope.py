@@ -1,7 +1,5 @@
 """Which code is mutated, which tests judge it, and how a sample is drawn."""
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Iterable
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Collect the quick tests once, and run any of them in any order."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 
 import hypothesis

@@ -4,8 +4,6 @@ Most runs are forked from a server that has imported the library, which saves a 
 interpreter.
 """
 
-from __future__ import annotations
-
 import contextlib
 import multiprocessing
 import os

@@ -1,7 +1,5 @@
 """The small project with the real plugin, as a fixture."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 

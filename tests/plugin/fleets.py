@@ -1,7 +1,5 @@
 """Inventories and hooks for the checks of several clusters."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from tests.plugin.command_line import ROOT

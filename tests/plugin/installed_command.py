@@ -1,7 +1,5 @@
 """Call the command of an installed wheel."""
 
-from __future__ import annotations
-
 import subprocess
 from pathlib import Path
 

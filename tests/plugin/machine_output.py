@@ -1,7 +1,5 @@
 """Parse the JSON and the metrics that a run prints."""
 
-from __future__ import annotations
-
 import json
 import shlex
 import subprocess

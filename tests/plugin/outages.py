@@ -1,7 +1,5 @@
 """The surveys of the outages that are usually refused."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from requorum.hosts.facts.host import HostFacts

@@ -3,8 +3,6 @@
 The arguments are the name of a situation, and those of the command.
 """
 
-from __future__ import annotations
-
 import json
 import sys
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Do once, in the server from which the runs are forked, what each run would otherwise repeat."""
 
-from __future__ import annotations
-
 from importlib import import_module
 
 from requorum.common.imports import quick_imports

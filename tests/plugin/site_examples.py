@@ -1,7 +1,5 @@
 """The examples of docs/guides/extend.md, and strict fakes of the pager and the Alertmanager that they call."""
 
-from __future__ import annotations
-
 import json
 import re
 import threading

@@ -1,7 +1,5 @@
 """Write a site's steps, and run them in a small project."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 from typing import Any

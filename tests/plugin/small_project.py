@@ -9,8 +9,6 @@ The FAULTS variable (JSON) injects faults:
 - {"version": "3.8.0"} is the version of etcd that the check for untested versions sees on host b.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import pty
@@ -29,8 +27,6 @@ from tests.plugin import command_line
 from tests.plugin.command_line import Result, Started
 
 CONFTEST = """
-from __future__ import annotations
-
 import json
 import os
 import time

@@ -3,8 +3,6 @@
 Its steps only append events to a file. The FAULTS variable (JSON) injects faults, for example {"20 a": "fail"}.
 """
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os
@@ -17,8 +15,6 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 CONFTEST = """
-from __future__ import annotations
-
 import json
 import os
 import random

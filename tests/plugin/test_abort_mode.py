@@ -1,7 +1,5 @@
 """`--abort` on the command line: which steps run, the confirmation, refusals and output. No host is contacted."""
 
-from __future__ import annotations
-
 import getpass
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """`--alluredir` receives the results that are derived from the journal, and no others."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

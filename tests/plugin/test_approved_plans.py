@@ -1,7 +1,5 @@
 """plan.json and `--plan-file`, in the small project. Its fake survey reaches no host, so a fake supplies the marker."""
 
-from __future__ import annotations
-
 import hashlib
 import json
 import shutil

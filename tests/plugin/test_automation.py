@@ -1,7 +1,5 @@
 """`--json`, `--prometheus` and `--keep` on the real command, with hosts that have no sshd."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """Order and barriers with real pytest processes: a single one, and xdist's controller with workers."""
 
-from __future__ import annotations
-
 import os
 import re
 import signal

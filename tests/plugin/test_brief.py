@@ -1,7 +1,5 @@
 """The brief output of the `requorum` command."""
 
-from __future__ import annotations
-
 import os
 import re
 from contextlib import suppress

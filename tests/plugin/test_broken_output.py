@@ -1,7 +1,5 @@
 """A standard output that is closed or full, or whose reader has left."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

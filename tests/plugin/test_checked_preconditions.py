@@ -1,7 +1,5 @@
 """A check of a healthy cluster fails whenever `--preconditions` would."""
 
-from __future__ import annotations
-
 import shutil
 from pathlib import Path
 

@@ -4,8 +4,6 @@ tests/unit/inventory checks every inventory error in detail. Here they are teste
 that contacts a host may leave a run directory.
 """
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 

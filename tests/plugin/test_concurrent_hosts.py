@@ -1,7 +1,5 @@
 """Without `-n`, the hosts of a parallel step run in threads of one process."""
 
-from __future__ import annotations
-
 import os
 import signal
 

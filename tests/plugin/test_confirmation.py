@@ -1,7 +1,5 @@
 """The confirmation before the first change: typed, mistyped, interrupted, or given in advance."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

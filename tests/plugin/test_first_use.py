@@ -1,7 +1,5 @@
 """What pytest and the commands of tox.ini do without an inventory, the `dev` extra or a lab."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """If a full disk may have caused a failure, the failure names the disk and says to free space first."""
 
-from __future__ import annotations
-
 import errno
 import os
 from dataclasses import dataclass

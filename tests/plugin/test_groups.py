@@ -1,7 +1,5 @@
 """Site steps on the inventory's groups. A fake runs each host's commands locally, and fails for the hosts in DOWN."""
 
-from __future__ import annotations
-
 import json
 import socket
 from contextlib import ExitStack

@@ -1,7 +1,5 @@
 """A run starts only with Requorum's `host` fixture and the complete runbook. Other uses of pytest are unaffected."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """Requorum as a user installs it: from a wheel, a git URL or an editable checkout. The inventory's host has no sshd."""
 
-from __future__ import annotations
-
 import json
 import zipfile
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The shipped steps for Kubernetes under the real plugin, in the modes that contact no host."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

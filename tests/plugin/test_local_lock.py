@@ -1,7 +1,5 @@
 """The lock on the control node. Only modes that may change hosts take it."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

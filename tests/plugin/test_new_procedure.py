@@ -3,8 +3,6 @@
 The hosts are fakes, whose state is files in the project. The diagnosis and everything after it are real.
 """
 
-from __future__ import annotations
-
 import json
 
 import pytest

@@ -1,7 +1,5 @@
 """Secrets that are planted in a site's steps and in a StatefulSet reach neither a run's directory nor the terminal."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from pathlib import Path

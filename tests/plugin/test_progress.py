@@ -1,7 +1,5 @@
 """Long work of a step reaches the terminal, from the only process and from a worker."""
 
-from __future__ import annotations
-
 import os
 import select
 import time

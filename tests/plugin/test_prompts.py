@@ -1,7 +1,5 @@
 """Passwords and passphrases are asked for once, on a real terminal, before any other output."""
 
-from __future__ import annotations
-
 import getpass
 import os
 import pty

@@ -1,7 +1,5 @@
 """`--preconditions` on a healthy cluster evaluates the steps for assumed outages."""
 
-from __future__ import annotations
-
 from collections import Counter
 
 import pytest

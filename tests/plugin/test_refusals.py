@@ -1,7 +1,5 @@
 """The usual refusals, with the real diagnosis and the shipped first steps. The facts are made up, and no host is contacted."""
 
-from __future__ import annotations
-
 import re
 import shutil
 from pathlib import Path

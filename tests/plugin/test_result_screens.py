@@ -5,8 +5,6 @@ The fakes of the other screens cannot be changed, so these runs use the small pr
     REQUORUM_WRITE_SCREENS=1 pytest tests/plugin/test_result_screens.py
 """
 
-from __future__ import annotations
-
 import os
 import re
 from pathlib import Path

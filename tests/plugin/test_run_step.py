@@ -1,7 +1,5 @@
 """`--run-step`, which tries site steps on a healthy cluster."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

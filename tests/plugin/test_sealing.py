@@ -1,7 +1,5 @@
 """Every run that ends is sealed last of all, and trouble with the seal never changes its exit code."""
 
-from __future__ import annotations
-
 import json
 import shutil
 from pathlib import Path

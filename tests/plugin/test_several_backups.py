@@ -1,7 +1,5 @@
 """`backup` and the restore test for several clusters, on the real command, with hosts that have no sshd."""
 
-from __future__ import annotations
-
 import os
 import re
 import signal

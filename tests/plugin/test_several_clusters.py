@@ -1,7 +1,5 @@
 """Checks of several clusters. They run concurrently, and none hides another."""
 
-from __future__ import annotations
-
 import os
 import signal
 from pathlib import Path

@@ -1,7 +1,5 @@
 """A hang-up needs no /proc on the control node."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 

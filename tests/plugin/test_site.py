@@ -1,7 +1,5 @@
 """Site steps and checks, in directories outside the project. A fake runs each host's commands locally."""
 
-from __future__ import annotations
-
 import json
 import os
 from collections.abc import Iterator

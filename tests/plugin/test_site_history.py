@@ -1,7 +1,5 @@
 """Pending site steps, `once=True` and the fixture `memory`, over several runs of the small project."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Site checks with the installed wheel, whose own checks are far from the site directories."""
 
-from __future__ import annotations
-
 import json
 import socket
 from pathlib import Path

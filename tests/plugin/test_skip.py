@@ -1,7 +1,5 @@
 """A skipped step is reported as skipped, with its reason, in every record of the run."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

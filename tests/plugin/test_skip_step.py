@@ -1,7 +1,5 @@
 """Site code cannot hold up a recovery: `--skip-step`, steps that do not block, and files that cannot be used."""
 
-from __future__ import annotations
-
 import shlex
 import shutil
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Steps and their phases, the output and the exit codes, with the real plugin and no hosts."""
 
-from __future__ import annotations
-
 import os
 import re
 import shutil

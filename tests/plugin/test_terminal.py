@@ -1,7 +1,5 @@
 """What is printed and journaled, in which order, including for interrupted steps."""
 
-from __future__ import annotations
-
 import os
 import re
 import select

@@ -1,7 +1,5 @@
 """JUnit, pytest's counts and the reports agree on each step, and have what it printed and what it asserted."""
 
-from __future__ import annotations
-
 import json
 from collections import Counter
 from pathlib import Path

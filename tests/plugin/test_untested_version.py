@@ -1,7 +1,5 @@
 """An etcd version that is not rehearsed can be planned for, but is changed only on request."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.plugin.small_project import ORDER

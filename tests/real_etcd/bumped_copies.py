@@ -1,7 +1,5 @@
 """Stage a bumped copy of a real member's data."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from requorum.etcd.bump import DatabaseBump

@@ -1,7 +1,5 @@
 """Fixtures for tests against real etcd versions on loopback. They need root, for the sandbox etcd's network namespace."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterator
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Stop a real member, and copy its data."""
 
-from __future__ import annotations
-
 import os
 import shutil
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Start a real etcd on a data directory, and read its keys."""
 
-from __future__ import annotations
-
 import base64
 from collections.abc import Iterator
 from contextlib import contextmanager

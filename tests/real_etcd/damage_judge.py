@@ -7,8 +7,6 @@ Besides the statements in tests/README.md, no command may crash, and `inspect` a
 there is damage. Every snapshot must restore and accept a write, even one that needed `--accept-loss`.
 """
 
-from __future__ import annotations
-
 import json
 import multiprocessing
 import os

@@ -15,8 +15,6 @@ Requorum's readers play no part in the damage.
 - `cut-segment`, `missing-segment`: A WAL segment ends early or is gone. Half of these images also have an older database.
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable
 from dataclasses import dataclass, replace

@@ -1,7 +1,5 @@
 """Find the pages that a bbolt file uses, in order to aim damage. This shares no code with Requorum's readers."""
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Iterator
 from dataclasses import dataclass

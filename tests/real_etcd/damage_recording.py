@@ -1,7 +1,5 @@
 """Record the life of a real member: its files at several moments, and the keys that it served after each request."""
 
-from __future__ import annotations
-
 import pickle
 import random
 import shutil

@@ -1,7 +1,5 @@
 """Download etcd 3.3 to 3.5 from three Debian releases into the user's cache. apt verifies them with Debian's keys."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import subprocess

@@ -1,7 +1,5 @@
 """Issue certificates with openssl."""
 
-from __future__ import annotations
-
 from datetime import UTC, datetime, timedelta
 from ipaddress import ip_address
 

@@ -1,7 +1,5 @@
 """The facts of a real member on this machine."""
 
-from __future__ import annotations
-
 from requorum.hosts.facts.host import HostFacts
 from tests.real_etcd.tail_cluster import Member
 from tests.unit.builders import conf, facts, machine

@@ -1,7 +1,5 @@
 """Fill, save, restore and compare members of real etcd on this machine."""
 
-from __future__ import annotations
-
 import subprocess
 from collections.abc import Iterator
 from contextlib import contextmanager

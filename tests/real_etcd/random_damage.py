@@ -4,8 +4,6 @@ The run continues after a violation, and keeps each failing image in reports/dam
 but the pages also depend on timing. To reproduce a failure, give the kept image to `--rerun`.
 """
 
-from __future__ import annotations
-
 import argparse
 import importlib
 import multiprocessing

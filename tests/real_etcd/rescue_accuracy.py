@@ -1,7 +1,5 @@
 """Damage members in each way, rescue them, and compare what a real etcd serves with the truth. Print a table."""
 
-from __future__ import annotations
-
 import argparse
 import sys
 import tempfile

@@ -1,7 +1,5 @@
 """The simple method that a rescue must not fall behind: keep the readable tree, and fill its holes from all pages."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from itertools import pairwise
 

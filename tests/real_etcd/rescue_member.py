@@ -1,7 +1,5 @@
 """Have a real etcd write a member as Kubernetes would, with a purged WAL, and record what it served."""
 
-from __future__ import annotations
-
 import base64
 import json
 import os

@@ -1,7 +1,5 @@
 """Ask etcd whether it starts on some data."""
 
-from __future__ import annotations
-
 from tests.real_etcd.tail_cluster import Member, until
 
 

@@ -1,7 +1,5 @@
 """Stop a real member."""
 
-from __future__ import annotations
-
 from tests.real_etcd.tail_cluster import Member
 
 

@@ -1,7 +1,5 @@
 """Run a cluster of real etcd processes on loopback, to generate WALs."""
 
-from __future__ import annotations
-
 import base64
 import http.client
 import json

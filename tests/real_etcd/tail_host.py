@@ -1,7 +1,5 @@
 """Treat this machine as the host of a stopped member, and commit its uncommitted WAL entries with Requorum's code."""
 
-from __future__ import annotations
-
 import hashlib
 import subprocess
 from dataclasses import dataclass, replace

@@ -1,7 +1,5 @@
 """Build disk images from a killed member, with the WAL damage that a power loss can cause."""
 
-from __future__ import annotations
-
 import random
 import shutil
 import struct

@@ -1,7 +1,5 @@
 """Generate a seeded load of all kinds of writes from several concurrent clients."""
 
-from __future__ import annotations
-
 import random
 import threading
 import time

@@ -1,7 +1,5 @@
 """Generate real WALs by killing clusters under a seeded load. Keep each member's data and an earlier database copy."""
 
-from __future__ import annotations
-
 import random
 import shutil
 from dataclasses import dataclass

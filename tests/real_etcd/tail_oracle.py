@@ -4,8 +4,6 @@ It implements only as much of etcd's formats (wal/encoder.go, wal/decoder.go, ra
 a WAL that starts at its first entry, with keys that match a pattern.
 """
 
-from __future__ import annotations
-
 import re
 import struct
 from collections.abc import Iterator

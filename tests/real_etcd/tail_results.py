@@ -1,7 +1,5 @@
 """Render the results of a full run as a Markdown page."""
 
-from __future__ import annotations
-
 import subprocess
 from collections import Counter
 from collections.abc import Sequence

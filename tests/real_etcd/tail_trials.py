@@ -1,7 +1,5 @@
 """Trials: check damaged images of real WALs against etcd, and compare write loss with and without Requorum."""
 
-from __future__ import annotations
-
 import json
 import random
 import shutil

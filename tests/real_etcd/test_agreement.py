@@ -1,7 +1,5 @@
 """`inspect` and `salvage` compare the members of a real cluster by their keys."""
 
-from __future__ import annotations
-
 import json
 import shlex
 import shutil

@@ -1,7 +1,5 @@
 """Real etcd checks, restores, serves and changes a database from our bbolt writer."""
 
-from __future__ import annotations
-
 import random
 from pathlib import Path
 

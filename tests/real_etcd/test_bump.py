@@ -1,7 +1,5 @@
 """Real etcd serves a bumped copy of its data under the old IDs, and passes the bump on to a new member."""
 
-from __future__ import annotations
-
 from contextlib import nullcontext
 from dataclasses import replace
 from pathlib import Path, PurePosixPath

@@ -1,7 +1,5 @@
 """Hashes confirm a bumped or restored member while clients write, without an export. Any other data still fails."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager, nullcontext
 from pathlib import Path, PurePosixPath

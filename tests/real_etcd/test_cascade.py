@@ -1,7 +1,5 @@
 """A cascade in the files of a real etcd. The requests imitate Kubernetes; a rehearsal has the real one."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

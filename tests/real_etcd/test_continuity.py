@@ -1,7 +1,5 @@
 """Compare each real etcd version with its backups, after ordinary work and after it has lost its data."""
 
-from __future__ import annotations
-
 import random
 import shutil
 import subprocess

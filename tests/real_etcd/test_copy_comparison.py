@@ -1,7 +1,5 @@
 """A member is compared with a database file by hashes, with real etcd in the member and in the sandbox."""
 
-from __future__ import annotations
-
 import time
 from dataclasses import replace
 from pathlib import Path

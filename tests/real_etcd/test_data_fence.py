@@ -1,7 +1,5 @@
 """Real etcd judges the fence, the stop and the start of the runtime that changes only data."""
 
-from __future__ import annotations
-
 import subprocess
 
 import pytest

@@ -1,7 +1,5 @@
 """`inspect`, `verify` and `salvage` agree about a database, and never call one damaged that etcd has written."""
 
-from __future__ import annotations
-
 import json
 import shutil
 import struct

@@ -1,7 +1,5 @@
 """A copy that is forced while its member still runs has every write, and is used only for the data that it was made from."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Iterator
 from concurrent.futures import Future

@@ -1,7 +1,5 @@
 """What the commands on files say must be true of a real etcd, and their advice must work without an inventory."""
 
-from __future__ import annotations
-
 import json
 import os
 import subprocess

@@ -1,7 +1,5 @@
 """`inspect` notices keys that a readable tree has lost, and raises no alarm about the free pages of healthy data."""
 
-from __future__ import annotations
-
 import hashlib
 import random
 from collections.abc import Iterator

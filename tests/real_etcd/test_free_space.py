@@ -1,7 +1,5 @@
 """Measure live data, compact and defragment, with real etcd."""
 
-from __future__ import annotations
-
 import subprocess
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """`requorum get` and `requorum diff` on random data of real etcd. etcdctl judges the output."""
 
-from __future__ import annotations
-
 import gzip
 import json
 import os

@@ -1,7 +1,5 @@
 """Real etcd judges the guard of an emptied host, and the barrier behind which every launcher starts."""
 
-from __future__ import annotations
-
 import pytest
 
 from requorum.hosts.changes.guard import LAUNCH, EndGuard, StartGuard, TryStart

@@ -1,7 +1,5 @@
 """Hashes for comparing members, including the checksum of keys that is used for etcd 3.2, which has no hashkv."""
 
-from __future__ import annotations
-
 import random
 import subprocess
 from itertools import pairwise

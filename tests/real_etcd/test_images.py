@@ -1,7 +1,5 @@
 """For every kind of load and damage, a real etcd starts with exactly the predicted keys."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 

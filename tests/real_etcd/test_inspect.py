@@ -1,7 +1,5 @@
 """`requorum inspect` on files that a real etcd has written. Its prediction is compared with a real start."""
 
-from __future__ import annotations
-
 import json
 import random
 import shutil

@@ -1,7 +1,5 @@
 """What `requorum inspect` says about a database's space and a full quota. A real etcd is the judge."""
 
-from __future__ import annotations
-
 import json
 import random
 import re

@@ -1,7 +1,5 @@
 """The sandbox etcd has no network access. A forced etcd adds its old peers before removing them, and would contact them."""
 
-from __future__ import annotations
-
 import random
 import socket
 import subprocess

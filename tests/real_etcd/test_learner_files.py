@@ -1,7 +1,5 @@
 """A real etcd joins from the files that Requorum writes, although the leader advertises a URL that leads nowhere."""
 
-from __future__ import annotations
-
 import subprocess
 from pathlib import Path
 

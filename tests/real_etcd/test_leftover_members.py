@@ -1,7 +1,5 @@
 """After each way of recovering, the database lists exactly the cluster's members. etcd 3.6 loads them from there."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """A real etcd on loopback shows whether it uses its TLS files as they are now."""
 
-from __future__ import annotations
-
 import subprocess
 from datetime import UTC, datetime, timedelta
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The settings of a real etcd are read from its log."""
 
-from __future__ import annotations
-
 from requorum.etcd.config.start_log import parse_last_start
 from requorum.etcd.versions import capabilities
 from requorum.statefulset.facts.launch import read_logged

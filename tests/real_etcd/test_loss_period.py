@@ -1,7 +1,5 @@
 """With real etcd's logs, the stated period begins before the survivor was frozen or its peers were killed."""
 
-from __future__ import annotations
-
 import signal
 import subprocess
 import time

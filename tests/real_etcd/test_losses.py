@@ -1,7 +1,5 @@
 """After a power loss under load, every acknowledged write in the survivor's WAL is preserved."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 

@@ -3,8 +3,6 @@
 They use a gigabyte of large entries, and as many small entries as time allows.
 """
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """The settings of a real etcd are observed while it runs, and after it has stopped."""
 
-from __future__ import annotations
-
 import shutil
 import socket
 import subprocess

@@ -3,8 +3,6 @@
 The peer is a real etcd 3.2 on loopback.
 """
 
-from __future__ import annotations
-
 import os
 import shlex
 import shutil

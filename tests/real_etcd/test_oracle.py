@@ -1,7 +1,5 @@
 """The oracle reads what etcd wrote, and stops where the valid WAL ends."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

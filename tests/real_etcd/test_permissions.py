@@ -1,7 +1,5 @@
 """The WAL of a cluster with authentication contains refused writes. The prediction must agree with real etcd."""
 
-from __future__ import annotations
-
 import shutil
 from pathlib import Path
 

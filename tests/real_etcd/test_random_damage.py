@@ -1,7 +1,5 @@
 """A real etcd agrees with what `inspect` and `salvage` say about randomly damaged files."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import subprocess

@@ -3,8 +3,6 @@
 The member keeps its IDs through every restore, as it does if an operator restores it with the same flags.
 """
 
-from __future__ import annotations
-
 import base64
 import json
 import os

@@ -1,7 +1,5 @@
 """Replay the WAL of a real etcd in the sandbox, and compare the result with what that etcd served at the time."""
 
-from __future__ import annotations
-
 import base64
 import random
 import shutil

@@ -4,8 +4,6 @@ The members are recorded, because etcd's pages depend on timing and a seed canno
 `python -m tests.real_etcd.test_rescue_accuracy` records them again.
 """
 
-from __future__ import annotations
-
 import lzma
 import subprocess
 import tempfile

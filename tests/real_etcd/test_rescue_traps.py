@@ -1,7 +1,5 @@
 """Rescue what a real etcd wrote, in the situations where reading pages or replaying the WAL naively goes wrong."""
 
-from __future__ import annotations
-
 import random
 import shutil
 import struct

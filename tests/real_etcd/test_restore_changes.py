@@ -1,7 +1,5 @@
 """Stage, install and discard a real snapshot with each etcd version's own tools, and start etcd on the result."""
 
-from __future__ import annotations
-
 import os
 import pwd
 import shutil

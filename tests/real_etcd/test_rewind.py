@@ -1,7 +1,5 @@
 """The history inside a database. Real etcd says what each revision had."""
 
-from __future__ import annotations
-
 import random
 import re
 import shlex

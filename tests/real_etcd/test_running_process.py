@@ -1,7 +1,5 @@
 """A real etcd on loopback is asked why it does not serve."""
 
-from __future__ import annotations
-
 import socket
 import subprocess
 import time

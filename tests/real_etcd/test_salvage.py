@@ -1,7 +1,5 @@
 """`requorum salvage` and `history` on real etcd data, as a user without root."""
 
-from __future__ import annotations
-
 import json
 import os
 import random

@@ -1,7 +1,5 @@
 """A member's certificate may have the subject of its CA. Real etcd and etcdctl decide which connections work."""
 
-from __future__ import annotations
-
 import os
 import shlex
 import socket

@@ -1,7 +1,5 @@
 """etcd uses a snapshot recorded among uncommitted WAL entries once they are committed, so the database must include it."""
 
-from __future__ import annotations
-
 import shutil
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """The sandbox for a snapshot, and the comparison of a restored member with it, against real etcd."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The base and the entries that are chosen from the damaged files of real etcd."""
 
-from __future__ import annotations
-
 import gzip
 import os
 import random

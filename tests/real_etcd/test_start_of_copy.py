@@ -1,7 +1,5 @@
 """The start of a copy on real etcd: only a failure that is about the data counts against it."""
 
-from __future__ import annotations
-
 import shutil
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """Requorum calls a member's data intact exactly if a real etcd starts on it."""
 
-from __future__ import annotations
-
 import subprocess
 from dataclasses import replace
 from pathlib import Path

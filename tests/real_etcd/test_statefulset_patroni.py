@@ -1,7 +1,5 @@
 """Every kind of rebuild of a StatefulSet finds Patroni's keys, and a real etcd removes them from its snapshot."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import closing
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The trial of step 41 on real etcd: it needs no copy of the database, and fails if an entry does not take effect."""
 
-from __future__ import annotations
-
 import shutil
 from dataclasses import replace
 from pathlib import Path, PurePosixPath

@@ -1,7 +1,5 @@
 """A member's turn at a defragmentation, with real etcd."""
 
-from __future__ import annotations
-
 import math
 import shutil
 from dataclasses import dataclass

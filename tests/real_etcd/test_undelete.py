@@ -1,7 +1,5 @@
 """Read old keys from, and create keys in, each real etcd version."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import ExitStack
 from pathlib import Path

@@ -4,8 +4,6 @@ If REQUORUM_ETCD names a directory with etcd 3.6, the tests marked `on_request` 
 the remedies, with Debian's newest 3.5.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import shutil

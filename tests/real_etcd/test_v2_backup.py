@@ -1,7 +1,5 @@
 """`etcdctl backup` produces a usable v2 backup however many WAL entries are uncommitted."""
 
-from __future__ import annotations
-
 import http.client
 import shutil
 from dataclasses import replace

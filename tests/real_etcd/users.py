@@ -1,7 +1,5 @@
 """Send requests to a real member as different users."""
 
-from __future__ import annotations
-
 import subprocess
 from dataclasses import dataclass
 

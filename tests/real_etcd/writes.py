@@ -1,7 +1,5 @@
 """Write keys to a real member."""
 
-from __future__ import annotations
-
 from tests.real_etcd.tail_cluster import Member, b64
 
 

@@ -9,8 +9,6 @@ Set REQUORUM_ETCD to a version or a directory (see `Spec.etcd`) to use that etcd
 Set REQUORUM_MINUTES to skip the rehearsals that have not begun after that time.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import shutil

@@ -1,7 +1,5 @@
 """The values of `--restore` that name something on a real S3 server."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """The S3 store against a real server."""
 
-from __future__ import annotations
-
 import errno
 import os
 import subprocess

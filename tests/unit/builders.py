@@ -3,8 +3,6 @@
 Hosts are given by number. Whatever a test does not specify is as on a healthy member.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from dataclasses import replace
 from pathlib import Path

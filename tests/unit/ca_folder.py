@@ -1,7 +1,5 @@
 """A CA as the installer creates it, and a joiner's directories, below a temporary directory in which changes really run."""
 
-from __future__ import annotations
-
 import os
 import pwd
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """A root CA and an intermediate CA in memory, with the certificates and keys that they give to a member."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta

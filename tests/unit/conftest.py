@@ -1,7 +1,5 @@
 """Setup shared by the unit tests."""
 
-from __future__ import annotations
-
 import ipaddress
 import socket
 

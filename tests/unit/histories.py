@@ -8,8 +8,6 @@ The model leaves out partitions within one lineage, damaged data, etcd 3.3, WAL 
 join rollbacks, and emptied hosts that accept writes by themselves.
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import replace

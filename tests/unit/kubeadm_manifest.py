@@ -1,7 +1,5 @@
 """A manifest of etcd in the form that kubeadm writes."""
 
-from __future__ import annotations
-
 from requorum.etcd.config.manifest import ManifestSource
 from requorum.etcd.config.model import EtcdConfig
 from requorum.hosts.launchers.containers.pod_profile import KUBEADM

@@ -1,7 +1,5 @@
 """A fake host that runs scripts with the local bash, without SSH."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import tempfile

@@ -1,7 +1,5 @@
 """In-memory certificates for tests: CAs, signed certificates, and a member's files as the survey reports them."""
 
-from __future__ import annotations
-
 import base64
 from collections.abc import Iterable
 from datetime import UTC, datetime, timedelta

@@ -1,7 +1,5 @@
 """Builders for the facts of static pods and containers."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from lab import pods

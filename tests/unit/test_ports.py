@@ -1,7 +1,5 @@
 """The ports of the tests' servers cannot be taken before those servers listen."""
 
-from __future__ import annotations
-
 import socket
 
 from tests import ports

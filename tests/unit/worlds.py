@@ -1,7 +1,5 @@
 """The worlds in which a history can end: how a survey finds each host, what it reads there, and which members respond."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, replace

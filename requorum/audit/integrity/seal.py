@@ -1,7 +1,5 @@
 """seal.json: the hash of every file of a run, and the head and length of its journal (docs/reference/formats.md)."""
 
-from __future__ import annotations
-
 import hashlib
 import json
 import os

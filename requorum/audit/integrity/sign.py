@@ -4,8 +4,6 @@ Nothing here prompts: the tools get no terminal and no askpass program, security
 deadline.
 """
 
-from __future__ import annotations
-
 import base64
 import binascii
 import os

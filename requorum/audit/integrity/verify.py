@@ -1,7 +1,5 @@
 """Compare a run directory with its seal, or without one, with what its journal and reports record. Writes nothing."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

@@ -1,7 +1,5 @@
 """Describe a verification: what was found, and what that does and does not prove."""
 
-from __future__ import annotations
-
 import textwrap
 from collections.abc import Iterable, Iterator
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Pair the journal's intents with their results. The terminal, the outcome and the reports all read this model. No I/O."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import dataclass, field
 

@@ -4,8 +4,6 @@ Every report is derived from it. It is synced to disk before and after each chan
 pytest-xdist) append to one journal, each under an exclusive file lock.
 """
 
-from __future__ import annotations
-
 import fcntl
 import hashlib
 import json

@@ -6,8 +6,6 @@ texts below are a stored format: do not reword them.
 A record is upgraded in memory only. The hash chain covers the bytes in the file, so it still verifies.
 """
 
-from __future__ import annotations
-
 import re
 import shlex
 from collections.abc import Container

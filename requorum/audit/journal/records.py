@@ -4,8 +4,6 @@ Kinds and field names are a stored format. Times are UTC in ISO 8601 with a fina
 shows it, such as ``test_fence[etcd-1.example.com]``; it is empty outside of steps.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from typing import ClassVar, Literal, get_args
 

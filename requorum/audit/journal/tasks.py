@@ -4,8 +4,6 @@ Invariant: a task stays open until its step has passed again without listing it.
 unless its cause is ruled out. See `audit.report.tasks` for that.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 
 from requorum.audit.journal.records import RunOutline

@@ -4,8 +4,6 @@ A title is derived from the change's command or diff. Approved plans are compare
 and the journals of every release get the same titles. A title is only displayed: no decision depends on it.
 """
 
-from __future__ import annotations
-
 import re
 
 from requorum.common.text import diff_path, first_line, title_of, visible

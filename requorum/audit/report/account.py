@@ -3,8 +3,6 @@
 report.html, the Allure results and summary.json all show this one value, so they cannot disagree.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from dataclasses import dataclass
 from typing import Literal

@@ -5,8 +5,6 @@ results are derived from the journal instead. File names and IDs depend only on 
 produces the same files.
 """
 
-from __future__ import annotations
-
 import hashlib
 import json
 import uuid

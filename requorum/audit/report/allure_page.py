@@ -1,7 +1,5 @@
 """Turn a run's allure-results/ into allure.html with Allure's program, which is installed on demand, or copy them."""
 
-from __future__ import annotations
-
 import hashlib
 import importlib.util
 import json

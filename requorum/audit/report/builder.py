@@ -4,8 +4,6 @@ Several processes write to one journal, so the entries of different steps are in
 The entries of one step are in order, because one process runs it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import dataclass, field, replace
 

@@ -1,7 +1,5 @@
 """Work out the outcome of a run and what the operator should do next. No I/O."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Literal
 

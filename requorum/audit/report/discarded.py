@@ -1,7 +1,5 @@
 """Show the discarded keys once for all the members that have the same list."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import replace
 

@@ -6,8 +6,6 @@ An incident is a recovery's runs and the attempts that led to them. No marker na
 was rolled back, so the attempts are found by their order.
 """
 
-from __future__ import annotations
-
 import shutil
 from collections.abc import Iterable
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Word what one run has found on the hosts, and who decided what in it. No I/O."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import replace
 

@@ -3,8 +3,6 @@
 The page is one file with no scripts and no network access. The same journals always give the same bytes.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable
 from functools import cache

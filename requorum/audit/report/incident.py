@@ -1,7 +1,5 @@
 """Put the runs of an incident in order, each with its report, and find who began a new cluster. No I/O."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 

@@ -4,8 +4,6 @@ Invariant: the headline is "None" only if every run that has acted has establish
 but one that has compared the returned voters can settle a doubt about them.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, replace
 from itertools import chain

@@ -1,7 +1,5 @@
 """The report model: one run as a tree, built from its journal. Every report is a view of it. No I/O."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field
 from enum import Enum

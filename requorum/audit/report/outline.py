@@ -3,8 +3,6 @@
 The meaning of a step comes from its ID and from the results of its phases and changes, never from its wording.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 

@@ -1,7 +1,5 @@
 """Word the facts that follow the account in report.html. A fact that does not apply to a run is left out. No I/O."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import Literal

@@ -1,7 +1,5 @@
 """Prepare the measured speed and size of the members for the page, and for summary.json."""
 
-from __future__ import annotations
-
 import dataclasses
 from dataclasses import dataclass
 

@@ -1,7 +1,5 @@
 """Combine the outlines of a recovery's runs: the time without quorum and the point of no return. No I/O."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 from typing import Literal

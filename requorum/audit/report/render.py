@@ -1,7 +1,5 @@
 """Write the reports of a run from its journal: report.html, summary.json and allure-results/."""
 
-from __future__ import annotations
-
 import fcntl
 import os
 import shutil

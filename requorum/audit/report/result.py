@@ -1,7 +1,5 @@
 """Describe a run for `--json`: the fields of summary.json, and what the terminal shows (docs/reference/automation.md)."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from requorum.audit import plan_file

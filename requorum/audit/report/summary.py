@@ -1,7 +1,5 @@
 """Build summary.json, the machine-readable summary of a run (docs/reference/formats.md)."""
 
-from __future__ import annotations
-
 import dataclasses
 import json
 from dataclasses import dataclass

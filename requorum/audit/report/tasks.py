@@ -1,7 +1,5 @@
 """Find the manual tasks of a recovery whose cause a later run has ruled out. No I/O."""
 
-from __future__ import annotations
-
 from requorum.audit.journal.records import TaskCause
 from requorum.audit.report.loss import assess_loss
 from requorum.audit.report.model import Report

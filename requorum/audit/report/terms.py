@@ -1,7 +1,5 @@
 """The words for each procedure. They are here because a report is rendered from the journal alone."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, replace
 
 

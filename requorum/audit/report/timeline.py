@@ -5,8 +5,6 @@ Positions are in percent of the width, so that the picture fits any screen while
 The scale is linear, except that a long period in which nothing happens is cut to a narrow, marked break.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass

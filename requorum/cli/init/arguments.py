@@ -1,7 +1,5 @@
 """`requorum init`: write an inventory."""
 
-from __future__ import annotations
-
 import argparse
 import sys
 from functools import partial

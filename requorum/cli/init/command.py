@@ -1,7 +1,5 @@
 """The course of `requorum init`: check the options, draft, probe, validate, write and report."""
 
-from __future__ import annotations
-
 import re
 import socket
 from collections.abc import Callable, Collection, Mapping, Sequence

@@ -1,7 +1,5 @@
 """An inventory that has not been written yet."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Draft an inventory from an Ansible inventory."""
 
-from __future__ import annotations
-
 import difflib
 import os
 from collections.abc import Callable, Mapping

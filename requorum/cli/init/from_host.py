@@ -4,8 +4,6 @@ A run must be able to match an unreachable host to its member. So a host is eith
 host of the member's peer URL as its name or address.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Callable, Collection, Mapping, Sequence
 from contextlib import closing, suppress

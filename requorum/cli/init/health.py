@@ -1,7 +1,5 @@
 """Find out whether the cluster of a draft is healthy. This only chooses the command that `init` prints."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from contextlib import closing
 

@@ -1,7 +1,5 @@
 """The options of `init` that say how etcd is stopped and started, for all hosts or for one."""
 
-from __future__ import annotations
-
 import socket
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace

@@ -1,7 +1,5 @@
 """Log in to the hosts of a draft to detect whether sudo is needed. Nothing is changed on a host."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing

@@ -1,7 +1,5 @@
 """The refusal of `init` that has every question for every host, and one command with which to answer them."""
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Mapping
 from contextlib import ExitStack, closing

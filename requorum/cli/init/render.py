@@ -1,7 +1,5 @@
 """Render a draft as commented YAML, and describe it on the terminal. No I/O."""
 
-from __future__ import annotations
-
 import textwrap
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import asdict

@@ -1,7 +1,5 @@
 """Parse the argument of `--from-host`."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from requorum.inventory.address import address_fault

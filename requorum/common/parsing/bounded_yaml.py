@@ -4,8 +4,6 @@ A few lines of aliases can stand for billions of values. The limits are checked 
 expanded, and a document that passes can be walked recursively.
 """
 
-from __future__ import annotations
-
 import re
 from dataclasses import dataclass
 from typing import Any

@@ -1,7 +1,5 @@
 """Compare texts line by line: a unified diff that shows redacted lines, and a three-way merge."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from difflib import SequenceMatcher
 

@@ -3,8 +3,6 @@
 An edit changes the given variables only. Its result is parsed again to verify that.
 """
 
-from __future__ import annotations
-
 import re
 import shlex
 from collections.abc import Callable, Iterator, Mapping

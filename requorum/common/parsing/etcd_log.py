@@ -1,7 +1,5 @@
 """Turn etcd's log records into the messages that they carry."""
 
-from __future__ import annotations
-
 import json
 import re
 

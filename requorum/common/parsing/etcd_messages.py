@@ -4,8 +4,6 @@ A phrase is literal text, in which `%d` stands for a number. The diagnosis acts 
 Phrases that only `explain` needs are in `offline.logs.situations`.
 """
 
-from __future__ import annotations
-
 import re
 
 DAMAGED_DATABASE = (

@@ -6,8 +6,6 @@ Parsers mark the characters of the text, and `_render` replaces those that are n
 read one text. If they disagree, the character is hidden: `_hide` overwrites a mark, and `_show` does not.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from contextlib import suppress

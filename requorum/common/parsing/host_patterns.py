@@ -3,8 +3,6 @@
 Ranges follow ansible-core's `expand_hostname_range`.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """The values of `--identity`."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from pathlib import Path

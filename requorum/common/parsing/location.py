@@ -1,7 +1,5 @@
 """Where backups are: a path on the control node, or an `s3://` URL."""
 
-from __future__ import annotations
-
 import re
 from dataclasses import dataclass
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Find the parts of a pod's manifest as YAML nodes, which keep their positions in the text."""
 
-from __future__ import annotations
-
 import yaml
 from yaml.constructor import SafeConstructor
 

@@ -3,8 +3,6 @@
 A value is shown only if its name is in a table here. Every other value, and every comment, is redacted.
 """
 
-from __future__ import annotations
-
 import re
 import shlex
 

@@ -1,7 +1,5 @@
 """The names of etcd's settings."""
 
-from __future__ import annotations
-
 import re
 
 from requorum.common.parsing.secrets import HARMLESS_SETTINGS

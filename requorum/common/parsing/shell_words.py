@@ -1,7 +1,5 @@
 """Split shell text into simple commands and words, without running anything."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass

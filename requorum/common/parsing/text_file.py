@@ -1,7 +1,5 @@
 """Decode a text file that a user has written or saved."""
 
-from __future__ import annotations
-
 import re
 
 from yaml.reader import Reader, ReaderError

@@ -4,8 +4,6 @@ A value passes through three stages: splitting into words, `%` specifiers, and i
 `Word.value` is the result of the first stage. `etcd.config.systemd` has the other two.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field, replace

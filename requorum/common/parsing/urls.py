@@ -1,7 +1,5 @@
 """Host names and credentials in URLs."""
 
-from __future__ import annotations
-
 import re
 from urllib.parse import urlsplit
 

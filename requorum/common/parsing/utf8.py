@@ -1,7 +1,5 @@
 """Verify that text read from a host matches the file byte for byte, and make text safe to print."""
 
-from __future__ import annotations
-
 import hashlib
 
 from requorum.common.parsing.errors import FileContentError

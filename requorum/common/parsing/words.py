@@ -1,7 +1,5 @@
 """A word of a configuration file: its value, and where each character of the value is written."""
 
-from __future__ import annotations
-
 import re
 from dataclasses import dataclass, field
 

@@ -1,7 +1,5 @@
 """Read YAML nodes, which keep their positions in the text. A node of the wrong kind counts as empty."""
 
-from __future__ import annotations
-
 import yaml
 
 

@@ -1,7 +1,5 @@
 """The allow-list for YAML files: etcd's own, master-config.yaml, a pod's manifest, a Compose file and an Ansible inventory."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterator
 from functools import lru_cache

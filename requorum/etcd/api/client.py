@@ -4,8 +4,6 @@ Invariant: no key or value is part of a command or of recorded output. etcdctl r
 quote that input in an error, so only known messages are passed on.
 """
 
-from __future__ import annotations
-
 import math
 import re
 from abc import ABC, abstractmethod

@@ -1,7 +1,5 @@
 """Name members, and find those that have the same name. etcd allows that, but a joining member takes them for one."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from requorum.common.problems import Problem

@@ -1,7 +1,5 @@
 """Read what a running member reports at `/metrics`. Every counter begins at the start of its process."""
 
-from __future__ import annotations
-
 import math
 from collections import defaultdict
 from collections.abc import Mapping

@@ -1,7 +1,5 @@
 """What a running member reports over the v3 API: its member list, its status, and whether it has quorum."""
 
-from __future__ import annotations
-
 import json
 from dataclasses import dataclass, field
 

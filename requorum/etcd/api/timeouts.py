@@ -1,7 +1,5 @@
 """Tell a request that a member was too slow for from one that has not reached it."""
 
-from __future__ import annotations
-
 import re
 
 SLOW_REQUEST_SECONDS = 20

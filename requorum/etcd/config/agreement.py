@@ -3,8 +3,6 @@
 Invariant: only effective values are compared. A setting that is not known to be unset is left out, and no secret is shown.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field

@@ -3,8 +3,6 @@
 If `ETCD_INITIAL_CLUSTER` lists several members, they may add a member or erase its data. With one member they do neither.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Mapping
 from dataclasses import replace

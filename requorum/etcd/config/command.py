@@ -1,7 +1,5 @@
 """The command that starts etcd, as it passes from systemd through shells and Docker, and the files read on the way."""
 
-from __future__ import annotations
-
 import posixpath
 import re
 from collections.abc import Mapping, Sequence

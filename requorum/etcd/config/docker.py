@@ -1,7 +1,5 @@
 """Work out the command that `docker run` or `podman run` starts in its container."""
 
-from __future__ import annotations
-
 import json
 import posixpath
 import re

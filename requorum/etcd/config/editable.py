@@ -1,7 +1,5 @@
 """Which settings and files a recovery edits, and how to distinguish its edits from others."""
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress

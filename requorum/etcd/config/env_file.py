@@ -1,7 +1,5 @@
 """Settings in one environment file."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace

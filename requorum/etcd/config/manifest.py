@@ -3,8 +3,6 @@
 Edits use the positions of the YAML nodes, so every other byte stays. Each edit is verified by parsing its result.
 """
 
-from __future__ import annotations
-
 import json
 import posixpath
 import re

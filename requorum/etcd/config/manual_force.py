@@ -1,7 +1,5 @@
 """Remove a `--force-new-cluster` that an operator has written into a file, in any of its spellings."""
 
-from __future__ import annotations
-
 import re
 
 from requorum.etcd.config.model import ConfigError, EtcdConfig

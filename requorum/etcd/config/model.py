@@ -3,8 +3,6 @@
 Settings are named like etcd's flags without the dashes: `initial-cluster`, `data-dir`.
 """
 
-from __future__ import annotations
-
 import hashlib
 import posixpath
 import re

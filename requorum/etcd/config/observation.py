@@ -4,8 +4,6 @@ Invariant: a setting has its default only if some source shows that it is not se
 Hosts and StatefulSets both use this model. Each has its own sources, and ranks them.
 """
 
-from __future__ import annotations
-
 import posixpath
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace

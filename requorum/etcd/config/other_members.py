@@ -3,8 +3,6 @@
 Invariant: a value is suggested only if they all have it, apart from their own names or addresses.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from typing import NamedTuple

@@ -4,8 +4,6 @@ Each word stays traced to that file, because an edit of the generated unit would
 options that affect etcd's settings, paths, names and ports are produced.
 """
 
-from __future__ import annotations
-
 import posixpath
 import re
 from collections.abc import Callable, Iterator, Sequence

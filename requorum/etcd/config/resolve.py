@@ -1,7 +1,5 @@
 """Follow a unit's command to etcd, and apply etcd's own precedence to its flags, variables and YAML file."""
 
-from __future__ import annotations
-
 import posixpath
 import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence

@@ -4,8 +4,6 @@ Assignments, `export`, `set -a`, sourced files, `cd`, defaults in `${...}` and t
 What depends on anything else becomes `UNKNOWN`, which is an error only if a setting that matters contains it.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field, replace

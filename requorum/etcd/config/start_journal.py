@@ -4,8 +4,6 @@ If its parent is PID 1, etcd 3.4 sends its log directly to the journal, wherever
 have no time, level or package. The journal has those in fields, and also the process's command line.
 """
 
-from __future__ import annotations
-
 import json
 import shlex
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """Read the settings that etcd logs when it starts. etcd 3.4 logs fewer of them with its default logger."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Iterable

@@ -1,7 +1,5 @@
 """Work out the commands that systemd runs for a unit, with their environment and working directory."""
 
-from __future__ import annotations
-
 import posixpath
 import re
 from collections.abc import Mapping, Sequence

@@ -3,8 +3,6 @@
 That is what lets an edit change a value at its origin and keep every other byte.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from functools import lru_cache

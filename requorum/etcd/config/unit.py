@@ -1,7 +1,5 @@
 """Settings of an etcd that a systemd unit starts, directly or in a container."""
 
-from __future__ import annotations
-
 import posixpath
 from collections import Counter
 from collections.abc import Mapping

@@ -1,7 +1,5 @@
 """Change a setting where it is written. Every attempt is verified by resolving etcd's command again."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Iterator, Mapping, Sequence
 

@@ -5,8 +5,6 @@ files concerned are copied with that one edit, and a drop-in repeats the directi
 files are never changed. The result is verified by resolving the unit with these files.
 """
 
-from __future__ import annotations
-
 import posixpath
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass

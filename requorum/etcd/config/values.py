@@ -1,7 +1,5 @@
 """The values of etcd's settings, and their defaults. Booleans and numbers are read as Go's `strconv` reads them."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping, Sequence
 

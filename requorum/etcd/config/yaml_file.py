@@ -1,7 +1,5 @@
 """Read the settings in the YAML file of `--config-file`."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 import yaml

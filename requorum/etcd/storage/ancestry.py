@@ -3,8 +3,6 @@
 IDs cannot show that, because a cluster that is created again from the same configuration has the same ones.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from requorum.etcd.bump import MARGIN

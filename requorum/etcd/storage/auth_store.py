@@ -3,8 +3,6 @@
 Source: etcd's authpb/auth.proto, auth/store.go and auth/range_perm_cache.go.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 

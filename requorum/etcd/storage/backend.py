@@ -4,8 +4,6 @@ Buckets and keys, in 3.2 to 3.5: etcd's `schema` package (bucket.go, membership.
 `mvcc` (revision.go, kvstore.go).
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable, Generator, Iterator
 from dataclasses import dataclass

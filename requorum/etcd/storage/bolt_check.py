@@ -4,8 +4,6 @@ Invariant: each page belongs to one tree, to the freelist, or is free. Keys asce
 each child, because bbolt finds a child by that key when it rewrites it (bbolt: tx_check.go, node.go, freelist.go).
 """
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Iterator
 

@@ -3,8 +3,6 @@
 Numbers are stored in the byte order of the machine that wrote them. Only little-endian files are supported.
 """
 
-from __future__ import annotations
-
 import itertools
 import struct
 from bisect import bisect_right

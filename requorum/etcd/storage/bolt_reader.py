@@ -1,7 +1,5 @@
 """Traverse a bbolt file: a remote one in rounds of byte ranges, a local one item by item."""
 
-from __future__ import annotations
-
 from collections.abc import Generator, Iterator
 from typing import Protocol
 

@@ -4,8 +4,6 @@ Both have the same member and cluster IDs, so only their WAL entries differ. Sou
 (publish, updateClusterVersion), raft_internal.proto and pkg/idutil/id.go.
 """
 
-from __future__ import annotations
-
 import re
 from array import array
 from bisect import bisect_left

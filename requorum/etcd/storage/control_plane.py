@@ -6,8 +6,6 @@ The API server records in `metadata.managedFields` which client set each field o
 a built-in object too, and does not depend on which objects a release creates. Objects without that record go by their key.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Iterator

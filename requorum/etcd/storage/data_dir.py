@@ -10,8 +10,6 @@ Nothing here reads from a host. But `unread_entries`, `lacks_changes` and `may_h
 fetch more of the WAL, so a wider rule in one of them slows down recoveries.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Mapping, Sequence
 from copy import deepcopy

@@ -3,8 +3,6 @@
 Invariant: at a group's revision `before`, none of its keys had been deleted, and Kubernetes had not begun to delete them.
 """
 
-from __future__ import annotations
-
 import heapq
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field

@@ -5,8 +5,6 @@ may keep its IDs. A common record shows only that two databases had one history 
 one history only if the higher one has the lower one's last write, and no record that was read of both differs.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass

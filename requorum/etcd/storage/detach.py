@@ -3,8 +3,6 @@
 bbolt has checksums only on its meta pages.
 """
 
-from __future__ import annotations
-
 from collections.abc import Generator
 from dataclasses import replace
 

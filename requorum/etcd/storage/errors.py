@@ -1,7 +1,5 @@
 """Errors raised when reading a member's data."""
 
-from __future__ import annotations
-
 JSON_ERRORS = (ValueError, AttributeError, TypeError, OverflowError, RecursionError)
 """What decoding malformed JSON, and converting its fields, may raise."""
 

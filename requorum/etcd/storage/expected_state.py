@@ -1,7 +1,5 @@
 """Predict what the survivor will contain once its WAL is committed: its database plus the entries not yet applied."""
 
-from __future__ import annotations
-
 import base64
 import gzip
 import hashlib

@@ -1,7 +1,5 @@
 """Reduce a store to one digest per key, so that the data of two clusters can be compared without holding their values."""
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Iterable
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """What it costs to keep one version of the data instead of another. No value of a key is held."""
 
-from __future__ import annotations
-
 from bisect import insort
 from dataclasses import dataclass, field
 

@@ -1,7 +1,5 @@
 """Find the keys of a range without looking at the others."""
 
-from __future__ import annotations
-
 from bisect import bisect_left, insort
 from collections.abc import Collection
 

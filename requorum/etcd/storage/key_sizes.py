@@ -3,8 +3,6 @@
 Invariant: all records of a key are counted in one place, either in memory or in a temporary file.
 """
 
-from __future__ import annotations
-
 import heapq
 import sqlite3
 import weakref

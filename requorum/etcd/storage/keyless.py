@@ -7,8 +7,6 @@ Users and roles have a revision of their own, which a restore keeps. Leases have
 difference in them counts only against a copy that is known to be the earlier one.
 """
 
-from __future__ import annotations
-
 from collections.abc import Generator, Iterable, Mapping
 from dataclasses import dataclass, field, replace
 

@@ -1,7 +1,5 @@
 """Choose the keys that bring a deleted Kubernetes namespace back."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 

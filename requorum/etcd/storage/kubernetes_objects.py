@@ -4,8 +4,6 @@ Kubernetes deletes many objects in two steps. It first updates the object with a
 remove the key later. A cluster that is restored to a moment between the two finishes the deletion.
 """
 
-from __future__ import annotations
-
 import hashlib
 import json
 import re

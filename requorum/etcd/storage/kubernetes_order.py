@@ -5,8 +5,6 @@ creates whatever its custom resource lacks, such as a new password. So owners co
 and last while it is stopped. In both cases a namespace follows its objects: the API lets nobody create one without it.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Collection, Mapping
 from typing import NamedTuple

@@ -3,8 +3,6 @@
 The controller manager and the scheduler renew theirs every two seconds. Each renewal contains its own time.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from dataclasses import dataclass, field
 

@@ -5,8 +5,6 @@ receives an empty change. Source: etcdserver/server.go (applyConfChange) and mem
 (ValidateConfigurationChange), which are the same in 3.2 to 3.5.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence, Set
 from dataclasses import replace
 from typing import TypeVar

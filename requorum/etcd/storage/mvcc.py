@@ -4,8 +4,6 @@ Source: etcd's etcdserver/apply.go, mvcc/kvstore_txn.go and lease/lessor.go, 3.2
 ends a lease. Leases that a leader expires by its clock end later, at higher revisions.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator, MutableMapping
 from dataclasses import dataclass, field, replace
 from typing import NamedTuple

@@ -1,7 +1,5 @@
 """Recognize Patroni's clusters among keys and WAL entries, whatever their namespace, scope and Citus group are."""
 
-from __future__ import annotations
-
 import json
 import math
 import re

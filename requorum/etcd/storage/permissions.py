@@ -4,8 +4,6 @@ etcd checks permissions when it applies an entry, so the WAL also contains the w
 Source: etcd's etcdserver/apply_auth.go and auth/store.go.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, replace
 

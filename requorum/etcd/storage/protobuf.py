@@ -1,7 +1,5 @@
 """A minimal protobuf reader for the few fields needed from raftpb, walpb, mvccpb and etcdserverpb."""
 
-from __future__ import annotations
-
 import re
 from dataclasses import dataclass, field
 from functools import lru_cache

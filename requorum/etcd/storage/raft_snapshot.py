@@ -4,8 +4,6 @@ Format, in 3.2 to 3.7: a snappb.Snapshot (crc, data) wraps a raftpb.Snapshot (da
 ConfState. The data in between is the whole v2 store, so the membership is read from the two ends of the file.
 """
 
-from __future__ import annotations
-
 import base64
 import re
 import shlex

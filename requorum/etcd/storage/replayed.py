@@ -5,8 +5,6 @@ revision are all that changed, and their previous key-values are the state befor
 did not change are asked for by name. Together that is the input of the model, whose result must equal etcd's.
 """
 
-from __future__ import annotations
-
 import base64
 import json
 from collections.abc import Generator, Iterable, Iterator, MutableMapping

@@ -3,8 +3,6 @@
 Source: etcdserverpb/raft_internal.proto and rpc.proto. A v2 entry is a plain etcdserverpb.Request.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field
 

@@ -5,8 +5,6 @@ whose file is missing or damaged, and begins at the first entry if none is left.
 `recoverSnapshotBackend`, `ValidSnapshotEntries` and `wal.Open`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection
 from dataclasses import dataclass
 from functools import cached_property

@@ -5,8 +5,6 @@ compaction leaves one record of a key. After it no revision is missing, and a ke
 breaks these rules although the tree stays readable (etcd: mvcc/kvstore_txn.go, kvstore_compaction.go).
 """
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Iterable
 

@@ -5,8 +5,6 @@ An entry raises the revision by at most one, so every revision from the first to
 The revisions before that of the base are its past: it has all of their records, back to its last compaction.
 """
 
-from __future__ import annotations
-
 from array import array
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Mapping, MutableMapping, Sequence

@@ -7,8 +7,6 @@ A WAL can have millions of entries. Each record is therefore encoded as the put 
 in the entry's bytes. Only the entries for which that does not settle the matter are decoded.
 """
 
-from __future__ import annotations
-
 import re
 from array import array
 from collections.abc import Iterator

@@ -3,8 +3,6 @@
 `--force-new-cluster` discards these uncommitted entries.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable
 from dataclasses import dataclass

@@ -7,8 +7,6 @@ Invariants:
   exists either, because that key may be deleted on purpose before the command is run.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator, Sequence

@@ -1,7 +1,5 @@
 """Find which keys take the space of a database, and estimate its size once it is compacted and defragmented."""
 
-from __future__ import annotations
-
 import heapq
 import re
 from collections.abc import Iterable

@@ -4,8 +4,6 @@ etcd never lists hidden keys, whose names begin with `_`. Keys with a TTL are le
 because they can expire at any time.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass

@@ -4,8 +4,6 @@ Invariant: the model has every key that an entry names, or that is attached to a
 can change the effect of an entry, so the others are not loaded.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field
 

@@ -1,7 +1,5 @@
 """Find the release of etcd that wrote some data. An older one would replay it, and silently drop what it does not know."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """What a caller can find out about two copies beyond their records, usually by reading their files."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 from enum import Enum, auto

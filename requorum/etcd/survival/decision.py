@@ -10,8 +10,6 @@ the consent, the result has a `question`, and the rest of it is only a recommend
 3. Within that history it chooses the survivor, and looks for writes that only the other copies have.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 from enum import Enum, auto

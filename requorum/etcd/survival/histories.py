@@ -4,8 +4,6 @@ Invariant: two copies are in one history only if nothing that was read keeps the
 show nothing, because a bootstrap, a restore and a copy all keep them.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import replace
 

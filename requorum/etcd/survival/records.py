@@ -1,7 +1,5 @@
 """What is known about one copy of the data, and about a group of copies that belong together."""
 
-from __future__ import annotations
-
 from collections.abc import Hashable
 from dataclasses import dataclass
 from typing import Generic, TypeVar

@@ -1,7 +1,5 @@
 """Check a member's TLS certificates. This needs no private key."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Sequence
 from dataclasses import dataclass, replace
 from datetime import datetime

@@ -1,7 +1,5 @@
 """Follow a certificate's issuers up to the root. A chain is only as good as the first of its certificates to expire."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from datetime import datetime

@@ -1,7 +1,5 @@
 """The certificates with which clients connect to a member."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass
 from datetime import datetime

@@ -3,8 +3,6 @@
 Invariant: a certificate is blamed for its dates only if the clocks of its host and of the control node both say so.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass
 from datetime import datetime, timedelta

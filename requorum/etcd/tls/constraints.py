@@ -1,7 +1,5 @@
 """Apply the name constraints of CAs (RFC 5280, 4.2.1.10). One forbidden name makes a whole certificate invalid."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from ipaddress import ip_address, ip_network
 

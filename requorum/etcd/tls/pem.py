@@ -1,7 +1,5 @@
 """Read the certificates in PEM text, their dates and their public keys."""
 
-from __future__ import annotations
-
 from datetime import datetime
 
 from cryptography import x509

@@ -1,7 +1,5 @@
 """Verify a tar archive of a backup against the checksums inside it, while it arrives. Memory use does not depend on its size."""
 
-from __future__ import annotations
-
 import gzip
 import io
 import queue

@@ -1,7 +1,5 @@
 """Copy directories, and save snapshots and logs on a host."""
 
-from __future__ import annotations
-
 import threading
 from dataclasses import dataclass, field, replace
 from typing import Protocol, runtime_checkable

@@ -1,7 +1,5 @@
 """The base classes of the changes that run as one script on their host, and the shell snippets that they share."""
 
-from __future__ import annotations
-
 import shlex
 from abc import abstractmethod
 from collections.abc import Iterator, Sequence

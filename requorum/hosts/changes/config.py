@@ -1,7 +1,5 @@
 """Enable `--force-new-cluster` through etcd.conf, which is how OpenShift's container and static pod are forced."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, replace
 
 from requorum.etcd.config.env_file import FORCE_LINES, OWN_FORCE_LINE, PATH, SUSPENDED

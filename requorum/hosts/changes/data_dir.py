@@ -3,8 +3,6 @@
 Invariant: other programs' files stay in the data directory. A launcher may delete the data if it misses its own file.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field, replace
 
 from requorum.common.parsing.backup_names import BACKUP_PREFIX

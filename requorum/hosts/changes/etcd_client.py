@@ -1,7 +1,5 @@
 """Reach a member with the etcdctl of its host. Many transactions share one round trip."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Sequence
 
 from requorum.common.parsing.etcd_log import readable_log

@@ -1,7 +1,5 @@
 """Fetch a backup from its host to the control node."""
 
-from __future__ import annotations
-
 import threading
 import time
 from collections.abc import Callable

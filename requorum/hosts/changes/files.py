@@ -1,7 +1,5 @@
 """Changes that write, restore and remove files."""
 
-from __future__ import annotations
-
 import base64
 import hashlib
 from collections.abc import Mapping, Sequence

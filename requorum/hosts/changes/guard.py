@@ -6,8 +6,6 @@ recognizes that etcd by a peer URL in its settings, and leaves any other alone. 
 run, but a reboot ends it.
 """
 
-from __future__ import annotations
-
 import shlex
 from dataclasses import dataclass
 

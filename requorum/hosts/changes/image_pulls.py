@@ -3,8 +3,6 @@
 The unit's commands are copied on the host, because they may contain secrets, and Quadlet may just have generated them.
 """
 
-from __future__ import annotations
-
 from requorum.common.shell import assign, shell_script
 
 PULL_COMMAND = r"(\bdocker|\bpodman)(\s+image)?\s+pull\s"

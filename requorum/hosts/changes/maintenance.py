@@ -1,7 +1,5 @@
 """The base class of the changes that only ask a host's member for maintenance."""
 
-from __future__ import annotations
-
 from abc import abstractmethod
 from dataclasses import dataclass, field
 

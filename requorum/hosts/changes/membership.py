@@ -1,7 +1,5 @@
 """Change the member list and the alarms with etcdctl."""
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Callable
 from dataclasses import dataclass, replace

@@ -1,7 +1,5 @@
 """Simulate changes on the facts of hosts."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 
 from requorum.hosts.changes.base import ClientChange

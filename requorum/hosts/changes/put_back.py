@@ -1,7 +1,5 @@
 """Copy a member's database and WAL into its configured directories. Whatever is there is moved aside and kept."""
 
-from __future__ import annotations
-
 from abc import abstractmethod
 from dataclasses import dataclass
 

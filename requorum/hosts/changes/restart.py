@@ -1,7 +1,5 @@
 """Changes for a member that starts again with the data that it has."""
 
-from __future__ import annotations
-
 import shlex
 from dataclasses import dataclass, field, replace
 

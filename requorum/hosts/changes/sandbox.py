@@ -6,8 +6,6 @@ so that it is not mistaken for the member. It is always stopped and removed afte
 found by its working directory.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from requorum.common.shell import assign, call, shell_script

@@ -1,7 +1,5 @@
 """Shell code that restores a snapshot or a database in the sandbox, for example to hash it. It leaves nothing behind."""
 
-from __future__ import annotations
-
 from requorum.common import progress
 from requorum.etcd.storage.backend import Db
 from requorum.etcd.versions import capabilities

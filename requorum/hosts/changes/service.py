@@ -1,7 +1,5 @@
 """Changes to the systemd unit that runs etcd, directly or in a container."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field, replace
 from pathlib import PurePosixPath
 from typing import ClassVar

@@ -1,7 +1,5 @@
 """Edit a file that contains etcd's settings, and make systemd read it."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, replace
 
 from requorum.common.parsing.file_secrets import redact_file

@@ -1,7 +1,5 @@
 """Watch a start: notice a crash loop or an idle starter, and show why the start failed."""
 
-from __future__ import annotations
-
 from requorum.common.shell import assign, shell_script
 from requorum.hosts.launchers.facts.process import IS_RUNNING
 from requorum.hosts.launchers.facts.runtime import LOG

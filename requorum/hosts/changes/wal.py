@@ -1,7 +1,5 @@
 """Append records to a stopped member's WAL, after testing them on a copy, and undo that. See docs/design/wal.md."""
 
-from __future__ import annotations
-
 import base64
 from dataclasses import dataclass, replace
 from typing import cast

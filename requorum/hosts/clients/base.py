@@ -1,7 +1,5 @@
 """The part that the fixtures for clients of etcd have in common."""
 
-from __future__ import annotations
-
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Collection
 from typing import ClassVar, Generic, TypeVar

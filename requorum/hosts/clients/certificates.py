@@ -1,7 +1,5 @@
 """Read the certificates of an API server: which have expired, and which names they cover."""
 
-from __future__ import annotations
-
 import base64
 from collections.abc import Iterable
 from datetime import datetime

@@ -1,7 +1,5 @@
 """Edit and restore a client's list of endpoints. The operations of the platforms are built from these functions."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass, replace
 

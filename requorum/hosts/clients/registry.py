@@ -1,7 +1,5 @@
 """The list of platforms. Their fixtures are imported only if a run needs them."""
 
-from __future__ import annotations
-
 from requorum.hosts.clients.flannel.platform import FlannelPlatform
 from requorum.hosts.clients.kubernetes.platform import KubernetesPlatform
 from requorum.hosts.clients.openshift.platform import OpenShiftPlatform

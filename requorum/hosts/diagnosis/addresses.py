@@ -7,8 +7,6 @@ address does. A missing interface address alone does not show that, because a ho
 certificates, the member list, the clients' endpoints, every query of the member) then uses the new address only.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass, replace
 from ipaddress import ip_address

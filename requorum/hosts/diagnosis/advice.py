@@ -14,8 +14,6 @@ Take every such remedy from here, instead of writing a command:
 Each returns whole sentences, with every command on a line of its own. The commands come from `HostFacts.advisor`.
 """
 
-from __future__ import annotations
-
 import posixpath
 from collections.abc import Iterable, Mapping
 from shlex import quote

@@ -1,7 +1,5 @@
 """What the ordinary recovery must know about the revision bump, which `hosts.procedures.bump` decides on. No I/O."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Sequence
 
 from requorum.etcd.storage.membership import quorum_of

@@ -3,8 +3,6 @@
 Client-only hosts have no say in quorum or survivor, but work may be pending on them.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """How an operator restarts the control plane of a kubeadm node, and renews its certificates."""
 
-from __future__ import annotations
-
 import posixpath
 import shlex
 

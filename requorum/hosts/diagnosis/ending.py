@@ -1,7 +1,5 @@
 """Say how etcd last ended, and what could explain that. A limit is a certain cause only if the supervisor says so."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Map the endpoints in a client's configuration to hosts of the inventory, and compare them with the member list."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Collection, Iterable, Mapping, Sequence
 

@@ -1,7 +1,5 @@
 """Checks for what can be wrong in a cluster that looks healthy."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Sequence
 
 from requorum.common import invocation

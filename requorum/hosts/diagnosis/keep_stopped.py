@@ -1,7 +1,5 @@
 """Hosts on which etcd must stay stopped while the operator starts other members, and the commands for that."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from requorum.common import invocation

@@ -8,8 +8,6 @@ A forced start (`--force-new-cluster`) removes every other member and records th
 evidence can be read whether or not etcd is running, and it outlasts every recovery marker and journal.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass, replace
 from urllib.parse import urlsplit

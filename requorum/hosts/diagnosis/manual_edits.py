@@ -1,7 +1,5 @@
 """What is left to the operator where Requorum changes only data."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from requorum.common import bundle

@@ -1,7 +1,5 @@
 """Record a diagnosis in a marker, so that any control node can resume or abort the work."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
 

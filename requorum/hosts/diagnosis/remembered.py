@@ -5,8 +5,6 @@ appeared since, and never applies to a member that has joined since. `--replace`
 it is typed again, because repeating a command must resume it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 

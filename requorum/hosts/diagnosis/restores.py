@@ -4,8 +4,6 @@ Invariant: a record counts only together with data that has the cluster ID which
 so no cluster from before it has that ID.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, field, replace
 

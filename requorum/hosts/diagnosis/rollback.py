@@ -1,7 +1,5 @@
 """What an unfinished recovery has changed on the hosts, and the plan to roll it back. `procedures.abort` makes that plan."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from requorum.common import invocation

@@ -1,7 +1,5 @@
 """The settings of the hosts' members, for their comparison with each other."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from functools import partial
 

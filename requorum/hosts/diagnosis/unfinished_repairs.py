@@ -1,7 +1,5 @@
 """Judge the markers of a repair that failed or was interrupted, perhaps long before the present outage."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
 

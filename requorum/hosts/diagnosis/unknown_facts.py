@@ -1,7 +1,5 @@
 """What follows from the facts that a survey has left unknown. None of them protects data; see `run.unknown.Needed`."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable
 
 from requorum.common.problems import Problem

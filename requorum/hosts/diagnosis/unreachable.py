@@ -1,7 +1,5 @@
 """Hosts that are unreachable over SSH: whether their members may still be running, and what to do about them."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import replace
 from urllib.parse import urlsplit

@@ -1,7 +1,5 @@
 """The commands and phrases that the advice about hosts shares."""
 
-from __future__ import annotations
-
 import posixpath
 import shlex
 from collections.abc import Iterable

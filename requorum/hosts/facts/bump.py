@@ -4,8 +4,6 @@ The copy of the survivor's data is staged while the member is fenced, and then s
 until the old data serves again, so it is discarded unless the swap has begun. Once the swap has begun, it is always finished.
 """
 
-from __future__ import annotations
-
 import base64
 import shlex
 from collections.abc import Iterable

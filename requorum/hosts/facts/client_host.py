@@ -1,7 +1,5 @@
 """The facts of a client-only host: one that runs a client of etcd, but no member."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 from typing import TypeVar, final

@@ -5,8 +5,6 @@ recovery is under way, the host also has a saved copy of the original file and o
 let an interrupted recovery resume or roll back.
 """
 
-from __future__ import annotations
-
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, replace

@@ -1,7 +1,5 @@
 """The addresses by which a script on a host recognizes this cluster, and tells it from another application's. No I/O."""
 
-from __future__ import annotations
-
 import ipaddress
 import re
 from collections.abc import Collection, Iterable, Mapping

@@ -1,7 +1,5 @@
 """All facts of one etcd host, and the batch of commands that reads them."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from dataclasses import dataclass, field

@@ -6,8 +6,6 @@ member may return with stale data. `RESTORED_PATH` is written on every member wh
 which snapshot the cluster with a given ID came from. It also records the last revision bump.
 """
 
-from __future__ import annotations
-
 import json
 import shlex
 from collections.abc import Iterable

@@ -1,7 +1,5 @@
 """Tell which of a host's etcd processes is the member, and whether its data is still in its directories."""
 
-from __future__ import annotations
-
 from posixpath import basename
 
 from requorum.hosts.facts.host import HostFacts

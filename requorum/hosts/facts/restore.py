@@ -4,8 +4,6 @@ A restore works in one directory inside the data directory. The last part of tha
 stage begins with one atomic rename, and the survey reads it from the listing of the data directory.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from enum import StrEnum
 

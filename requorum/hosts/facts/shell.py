@@ -1,7 +1,5 @@
 """Bash snippets that several commands share. They run on the host, with the variables of `hosts.launchers.facts.preamble`."""
 
-from __future__ import annotations
-
 from requorum.common.shell import shell_script
 from requorum.hosts.launchers.facts.runtime import TOOL
 from requorum.remote.probes.names import NAMES

@@ -1,7 +1,5 @@
 """A host that responds over SSH, but on which Requorum cannot identify a member."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 

@@ -1,7 +1,5 @@
 """Move a member to the address that its host has now."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import replace
 

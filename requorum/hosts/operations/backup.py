@@ -1,7 +1,5 @@
 """Back up configuration and data on the host, and fetch the copies to the control node."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, replace

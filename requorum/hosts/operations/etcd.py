@@ -1,7 +1,5 @@
 """Stop, start and force one etcd member, and change its settings, WAL and data directory."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from dataclasses import replace
 

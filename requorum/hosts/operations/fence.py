@@ -1,7 +1,5 @@
 """Fence a host: stop etcd so that nothing restarts it, not even a reboot."""
 
-from __future__ import annotations
-
 from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.runtimes.registry import runtime_of
 from requorum.run.change import Change

@@ -1,7 +1,5 @@
 """Extract etcd and etcdctl from a container image. The host may have no binaries of its own, or other versions."""
 
-from __future__ import annotations
-
 from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.runtimes.registry import runtime_of
 from requorum.run.change import Change

@@ -1,7 +1,5 @@
 """Remove a `--force-new-cluster` that the operator has left enabled."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from requorum.etcd.config.manual_force import unforced_files, without_manual_force

@@ -1,7 +1,5 @@
 """Write and remove the two markers: the recovery marker on each affected host, and the force marker on the survivor."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """Change the member list. `through` is the running member on whose host etcdctl is called."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable
 
 from requorum.common.parsing.urls import THIS_MACHINE, host_of

@@ -1,7 +1,5 @@
 """Keep the log of a pod that is about to be replaced."""
 
-from __future__ import annotations
-
 from requorum.hosts.changes.fetch import FetchTree
 from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.operations.backup import BackupPaths

@@ -1,7 +1,5 @@
 """Stop a host that cannot be fenced, because Requorum cannot identify its member."""
 
-from __future__ import annotations
-
 from requorum.hosts.changes.guard import EndGuard, RunStopCommand, StartGuard
 from requorum.hosts.facts.without_member import EmptiedHost, HostWithoutMember
 from requorum.run.change import Change

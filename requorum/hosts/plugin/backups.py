@@ -1,7 +1,5 @@
 """The parts of backing up that several steps share."""
 
-from __future__ import annotations
-
 import math
 from contextlib import suppress
 from pathlib import PurePosixPath

@@ -6,8 +6,6 @@ misplaced files are put back first, and the hosts are then surveyed again.
 A refused run has no steps either. With `--fence`, it keeps dangerous hosts stopped while the operator resolves the refusal.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Mapping
 

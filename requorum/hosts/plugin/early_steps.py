@@ -7,8 +7,6 @@ A step that ran early is not run again. In its turn, its records go to the journ
 If the hosts are surveyed again after the confirmation, the results are dropped.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Iterator
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Roll back a failed join: remove the joiner or, if it has cost the cluster its quorum, force the survivor again."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from requorum.etcd.alarms import find_full_members

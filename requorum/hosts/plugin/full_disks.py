@@ -1,7 +1,5 @@
 """Look for full disks after a phase has failed. A full disk causes many errors that do not mention it."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import dataclass
 from posixpath import dirname

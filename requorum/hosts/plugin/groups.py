@@ -1,7 +1,5 @@
 """Log in to the hosts of a group when a site step needs them. The survey leaves them alone."""
 
-from __future__ import annotations
-
 from concurrent.futures import Future
 
 from requorum.common.threads import start_daemon

@@ -1,7 +1,5 @@
 """Provide etcd and etcdctl on a host that has them only in a container image, and verify their version."""
 
-from __future__ import annotations
-
 from requorum.hosts import operations
 from requorum.hosts.diagnosis.preflight.hosts import check_image_version, host_binary_note
 from requorum.hosts.recovery import paths

@@ -1,7 +1,5 @@
 """What the outcome of a run says about the hosts that are not members at its end."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from requorum.common import invocation

@@ -1,7 +1,5 @@
 """Describe the state of the hosts on which a plan depends."""
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Iterable
 

@@ -8,8 +8,6 @@ The steps are chosen before any of them runs, so the later steps of postponed wo
 process of the run learns of that work from the journal.
 """
 
-from __future__ import annotations
-
 import threading
 
 from requorum.audit.journal.file import Tail

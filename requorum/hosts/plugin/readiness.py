@@ -4,9 +4,6 @@ Any member may be the survivor or a joiner one day, so there is one assumed outa
 assumed: the facts are those of the real hosts.
 """
 
-from __future__ import annotations
-
-import inspect
 from collections.abc import Collection
 from contextlib import suppress
 from dataclasses import replace
@@ -18,6 +15,7 @@ from requorum.hosts.diagnosis.verdict.result import HostDiagnosis
 from requorum.hosts.recovery.roles import Role
 from requorum.hosts.recovery.run import Run
 from requorum.inventory import Inventory
+from requorum.plugin.scheduling.concurrent import parameter_names
 from requorum.plugin.steps.definition import ATTRIBUTE, Step
 from requorum.plugin.steps.step import StepSkippedError, current_step, note
 from requorum.run.deferred import NO_PRECONDITIONS, DeferredError
@@ -100,7 +98,7 @@ class ReadinessRunner:
         step: Step = getattr(pyfuncitem.obj, ATTRIBUTE)
         if not self._run.checks_readiness:
             return None
-        context, parameters = current_step(), inspect.signature(pyfuncitem.obj).parameters
+        context, parameters = current_step(), parameter_names(pyfuncitem.obj)
         arguments = {name: value for name, value in pyfuncitem.funcargs.items() if name in parameters}
 
         def evaluate() -> None:

@@ -1,7 +1,5 @@
 """What a run on hosts does in addition to the work of every run."""
 
-from __future__ import annotations
-
 import signal
 import threading
 from collections.abc import Sequence

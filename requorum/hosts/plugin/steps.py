@@ -1,7 +1,5 @@
 """What the hosts add to the notes and failures of steps."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """What the terminal shows of the hosts: which of them a survey is waiting for, and the members table."""
 
-from __future__ import annotations
-
 from requorum.etcd.alarms import describe_alarms
 from requorum.hosts.diagnosis.hazards.other_process import other_processes
 from requorum.hosts.diagnosis.preflight.running import is_in_quorum

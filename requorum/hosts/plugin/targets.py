@@ -1,7 +1,5 @@
 """Choose the hosts on which a step runs."""
 
-from __future__ import annotations
-
 import pytest
 
 from requorum.hosts.plugin import readiness

@@ -1,7 +1,5 @@
 """Wait until members on hosts serve. A member that is catching up gets more time."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import partial
 

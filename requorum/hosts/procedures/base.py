@@ -4,8 +4,6 @@ A procedure is a view of a run and has no state of its own. What it finds goes i
 workers receive. `decision.py` shows in which order the hooks may change that diagnosis.
 """
 
-from __future__ import annotations
-
 from abc import abstractmethod
 from collections.abc import Callable, Collection, Iterable
 from copy import copy

@@ -1,7 +1,5 @@
 """Describe what the steps that the procedures share will do, for the confirmation."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator, Sequence
 
 from requorum.common import invocation

@@ -23,8 +23,6 @@ Within a stage, the procedures are asked in the order of `Procedures.all`. `regi
 `inspection.examine` calls both functions, and the hooks that act on hosts.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import replace
 from functools import cache

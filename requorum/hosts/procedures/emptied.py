@@ -1,7 +1,5 @@
 """The work of the step that learns an emptied host's settings."""
 
-from __future__ import annotations
-
 from requorum.hosts.changes.guard import EndGuard, TryStart
 from requorum.hosts.diagnosis.preflight.hosts import check_host
 from requorum.hosts.facts.clients import client_roles

@@ -1,7 +1,5 @@
 """The repair that keeps one of several histories. The ordinary steps back up the others and let their hosts rejoin."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """Survey the cluster, store the decision on the run, and journal both."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Mapping, Sequence
 from dataclasses import replace

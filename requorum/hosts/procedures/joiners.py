@@ -4,8 +4,6 @@ Such a host is treated as if `rejoin` in the inventory excluded it: it is fenced
 that, so each run judges it afresh.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """The repair that removes a `--force-new-cluster` which the operator has left enabled."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Iterator, Mapping
 
 from requorum.common.problems import Problem

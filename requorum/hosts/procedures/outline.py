@@ -1,7 +1,5 @@
 """The main actions of a recovery, a repair or a restore on hosts, and how far earlier runs have come."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 
 from requorum.hosts.recovery.roles import Role

@@ -4,8 +4,6 @@ The diagnosis is repeated on the same survey as if the flags that it asks for ha
 advice to a refusal. It never lets a run act.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from dataclasses import replace
 

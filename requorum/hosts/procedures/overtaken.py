@@ -4,8 +4,6 @@ A recovery that continued under the repair's marker would take old backups for c
 to roll back to. So it starts from the beginning, and finds whatever part of the repair the cluster needs.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from requorum.hosts.diagnosis.unfinished_repairs import Overtaken, has_lost_quorum_since, is_only_repair, is_superseded

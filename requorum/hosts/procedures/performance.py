@@ -1,7 +1,5 @@
 """Measure the running members on hosts, and keep a slow one from being taken for one that hangs."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from requorum.common.threads import read_each

@@ -1,7 +1,5 @@
 """The recovery: keep one member's data, force a new cluster on it if quorum is lost, and let the others rejoin."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator, Mapping
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """The list of procedures, and which of them a run carries out. The core reaches a subject and its fixture only from here."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import replace
 

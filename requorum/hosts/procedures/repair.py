@@ -8,8 +8,6 @@ Invariant: an unfinished repair never keeps a cluster down. In an outage, a run 
 and postpones whatever is optional and would stand in its way. `overtaken` ends a repair whose quorum is gone.
 """
 
-from __future__ import annotations
-
 from abc import abstractmethod
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Replace members that crash on their data, differ from the others, or were named with `--replace`."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from dataclasses import replace
 

@@ -4,8 +4,6 @@ Invariant: a member that the quorum needs restarts only after the members that t
 If it cannot wait for them, or they are too few, the confirmation says that writes will pause.
 """
 
-from __future__ import annotations
-
 from enum import Enum, auto
 
 from requorum.etcd.storage.membership import quorum_of, voter_ids_of

@@ -1,7 +1,5 @@
 """The repairs that edit etcd's settings, and restart one member at a time."""
 
-from __future__ import annotations
-
 from abc import abstractmethod
 from collections.abc import Iterator, Mapping
 from dataclasses import replace

@@ -3,8 +3,6 @@
 Invariant: such a run does nothing else. It forces, fences, removes and adds no member, because it could not verify that.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import replace
 

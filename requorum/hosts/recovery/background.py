@@ -1,7 +1,5 @@
 """Work on a host in the background, while later steps run. The step that needs the result waits for it."""
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Callable
 from concurrent.futures import CancelledError, Future

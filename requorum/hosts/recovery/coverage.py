@@ -1,7 +1,5 @@
 """The hosts that a check is meant for but cannot read. It is reported as skipped there. No I/O."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection
 
 from requorum.hosts.facts.host import HostFacts

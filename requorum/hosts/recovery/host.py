@@ -1,7 +1,5 @@
 """The object behind the `host` fixture."""
 
-from __future__ import annotations
-
 from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.facts.without_member import HostWithoutMember
 from requorum.hosts.launchers.facts.process import IS_RUNNING

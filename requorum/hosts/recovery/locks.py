@@ -1,7 +1,5 @@
 """The lock on each host that keeps two runs from changing one cluster, even from different control nodes."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from functools import partial
 

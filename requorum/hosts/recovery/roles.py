@@ -1,7 +1,5 @@
 """The roles that select the hosts of a step (`on=`), and which hosts have each role in a run. No I/O."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass
 from enum import StrEnum

@@ -1,7 +1,5 @@
 """A run on hosts: its connections, and the survey and roles that it acts on."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor

@@ -1,7 +1,5 @@
 """Compare the survivor's data after a forced start or a revision bump with its data before. Changes nothing."""
 
-from __future__ import annotations
-
 import re
 import shlex
 from collections.abc import Callable, Sequence

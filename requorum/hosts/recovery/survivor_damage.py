@@ -4,8 +4,6 @@ A backup on its host is inspected, because etcd does not write to that. A compar
 damage, since both have it.
 """
 
-from __future__ import annotations
-
 import posixpath
 from dataclasses import replace
 

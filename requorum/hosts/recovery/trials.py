@@ -4,8 +4,6 @@ Invariant: a trial removes what it creates, takes no lock, and reads none of the
 the recovery itself, so that the two cannot disagree.
 """
 
-from __future__ import annotations
-
 import shlex
 from collections import defaultdict
 from pathlib import PurePosixPath

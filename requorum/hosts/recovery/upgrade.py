@@ -1,7 +1,5 @@
 """Look for obstacles to etcd 3.6 on hosts, in a check and after a recovery."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 
 from requorum.etcd.api.responses import Member

@@ -3,8 +3,6 @@
 Only the latest run's journal is read. It names the run that found the host unreachable, so a short wait renews nothing.
 """
 
-from __future__ import annotations
-
 import os
 import socket
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """The extension point for how etcd is run, and helpers that its implementations share."""
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Sequence
 from typing import Protocol

@@ -1,7 +1,5 @@
 """etcd in a container that a systemd unit starts with `docker run` or `podman run`. Quadlet may generate that unit."""
 
-from __future__ import annotations
-
 import re
 from dataclasses import dataclass, replace
 

@@ -1,7 +1,5 @@
 """The ways in which a container engine starts etcd by itself: Docker's socket activation, and a restart policy."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from requorum.hosts.changes.base import ScriptChange, quote

@@ -1,7 +1,5 @@
 """Extract etcd and etcdctl from a container image, for use on the host while no container is running."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 
 from requorum.common.shell import assign, call, shell_script

@@ -1,7 +1,5 @@
 """Look up the runtime that runs etcd on a host."""
 
-from __future__ import annotations
-
 from pkgutil import resolve_name
 
 from requorum.hosts.facts.host import HostFacts

@@ -1,7 +1,5 @@
 """etcd as a systemd service."""
 
-from __future__ import annotations
-
 import re
 from dataclasses import dataclass
 

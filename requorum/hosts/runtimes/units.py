@@ -6,8 +6,6 @@ whose file is in /etc, and because Requorum could not tell its own mask from an 
 They enable `--force-new-cluster` with files under /run alone. After a reboot, the fence applies again.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from requorum.common.problems import Problem

@@ -1,7 +1,5 @@
 """Members whose data is only in their container, so that the host shows none and a restart may destroy it."""
 
-from __future__ import annotations
-
 import re
 from string import Template
 

@@ -1,7 +1,5 @@
 """Read a member's WAL and database from the control node. Neither has to fit in memory."""
 
-from __future__ import annotations
-
 import os
 import shlex
 from collections.abc import Callable, Iterable, Iterator, Sequence

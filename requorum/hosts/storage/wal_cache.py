@@ -5,8 +5,6 @@ Invariant: nothing is reused unless the host has just confirmed it, by the file'
 The copies are temporary files without a name, so they disappear with the process however it ends.
 """
 
-from __future__ import annotations
-
 import hashlib
 import os
 import pickle

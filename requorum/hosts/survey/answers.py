@@ -1,7 +1,5 @@
 """Parse the answers to a batch of survey commands, and keep track of the facts that they leave unknown."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Mapping
 from typing import TypeVar
 

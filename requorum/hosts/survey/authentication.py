@@ -1,7 +1,5 @@
 """Verify Requorum's login to etcd before the first change, and that authentication is still enabled afterwards."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Record how far the cluster of the healthy hosts has come."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from datetime import datetime
 

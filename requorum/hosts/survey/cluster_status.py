@@ -1,7 +1,5 @@
 """Reduce a survey of hosts to the figures by which clusters are compared."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator
 from dataclasses import replace
 

@@ -4,8 +4,6 @@ Invariant: no member takes data that `inspect` calls damaged. Small data is insp
 That would prolong the outage with large data, which `recovery/survivor_damage.py` inspects before the first join.
 """
 
-from __future__ import annotations
-
 from concurrent.futures import wait
 from contextvars import copy_context
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Reduce the facts of a survey to the text and the typed values that the journal and the report use. No I/O."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Mapping, Sequence
 
 from requorum.audit.journal.records import DataState, MemberState, StoreMeasured

@@ -3,8 +3,6 @@
 A member's revision does not show whether the others have its writes, because they may have continued without them.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import replace

@@ -4,8 +4,6 @@ The survey does not read the disks of healthy members. Here they are read if the
 hosts have separate histories, a member's data is damaged, or a WAL is still short enough to begin with a bootstrap.
 """
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress

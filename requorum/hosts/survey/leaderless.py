@@ -1,7 +1,5 @@
 """Read why members that are running do not serve. A healthy cluster, or one with too few members, is not probed."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace

@@ -3,8 +3,6 @@
 Invariant: a copy is passed over only if it is known to be another etcd's, or to contain no write that every member lacks.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from pathlib import PurePosixPath

@@ -1,7 +1,5 @@
 """Present the running members on hosts to the rules about speed and size."""
 
-from __future__ import annotations
-
 import math
 import shlex
 from collections.abc import Callable

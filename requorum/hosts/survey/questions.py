@@ -3,8 +3,6 @@
 Invariant: a host that Requorum recognizes gets no question, so no answer can replace its launcher.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field, replace
 

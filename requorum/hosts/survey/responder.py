@@ -3,8 +3,6 @@
 Invariant: the answer of another cluster's etcd is never taken for the member's, even if a proxy has passed it on.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import replace
 

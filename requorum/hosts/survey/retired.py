@@ -1,7 +1,5 @@
 """Recognize a lost host that still has etcd's settings, but on which etcd can be neither started nor fenced."""
 
-from __future__ import annotations
-
 from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.facts.without_member import HostWithoutMember
 

@@ -4,8 +4,6 @@ All hosts are read at once, each with one command for discovery and one batch fo
 The data directory of an unhealthy member is read as soon as its facts are known.
 """
 
-from __future__ import annotations
-
 import threading
 import time
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence

@@ -4,8 +4,6 @@ etcd confirms a linearizable read with a quorum before it checks the caller's pe
 read is therefore serving. Without quorum, the read times out instead.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from contextlib import suppress
 from dataclasses import replace

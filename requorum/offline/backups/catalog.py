@@ -4,8 +4,6 @@ Invariant: a backup is removed only on evidence that a kept one continues its hi
 backup, clients have changed or deleted.
 """
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Callable
 from dataclasses import dataclass, field

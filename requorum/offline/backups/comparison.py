@@ -4,8 +4,6 @@ Invariants: only a contradiction counts as a loss, and no write, deletion or com
 contradiction is no agreement, because a cluster that was taken back to older data has the same old keys.
 """
 
-from __future__ import annotations
-
 import base64
 import json
 import re

@@ -1,7 +1,5 @@
 """Judge a database or snapshot file. Every command and every recovery uses this one judgment."""
 
-from __future__ import annotations
-
 import hashlib
 import os
 import re

@@ -3,8 +3,6 @@
 Encryption runs in a process of its own, so that it does not compete with the snapshot's verification for the interpreter lock.
 """
 
-from __future__ import annotations
-
 import errno
 import importlib
 import os

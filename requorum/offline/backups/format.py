@@ -10,8 +10,6 @@ The directory's name ends in `.part` until every file is verified and on disk. S
 A backup in S3 has the same layout. In an encrypted backup, every name except the manifest's ends in `.zst.age`.
 """
 
-from __future__ import annotations
-
 import errno
 import json
 import re

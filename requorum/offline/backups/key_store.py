@@ -1,7 +1,5 @@
 """Read the key-value store in a snapshot, or any other complete database, in bounded memory."""
 
-from __future__ import annotations
-
 import sqlite3
 import threading
 import weakref

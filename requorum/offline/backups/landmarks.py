@@ -4,8 +4,6 @@ Invariant: if a cluster has a key that was created at or before a backup's revis
 same `create_revision`. That holds after any write, deletion and compaction, but not after the cluster has lost its data.
 """
 
-from __future__ import annotations
-
 import hashlib
 from itertools import islice
 from pathlib import Path

@@ -4,8 +4,6 @@ Invariant: a cluster that has a write, at the same revision, shares the history 
 a common origin, whereas the last write shows that nothing is missing.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 from pathlib import Path

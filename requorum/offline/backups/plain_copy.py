@@ -4,8 +4,6 @@ The functions raise SnapshotError, and OSError only if the copy cannot be writte
 belongs in a `temp_directory`.
 """
 
-from __future__ import annotations
-
 import errno
 import io
 import shutil

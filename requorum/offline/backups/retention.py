@@ -1,7 +1,5 @@
 """Choose the backups that `--keep`, `--keep-daily`, `--keep-weekly` and `--keep-monthly` ask for, as restic does."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import dataclass
 from datetime import datetime

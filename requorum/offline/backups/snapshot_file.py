@@ -1,7 +1,5 @@
 """Verify a snapshot file on the control node, and read what it contains. The file is never written to."""
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Generator, Iterator
 from contextlib import contextmanager

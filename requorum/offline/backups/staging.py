@@ -1,7 +1,5 @@
 """The plain files of a new backup, and their way into the store."""
 
-from __future__ import annotations
-
 from collections.abc import Generator, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, closing, contextmanager

@@ -3,8 +3,6 @@
 Formats are recognized by content. No name from an archive is ever used as a path.
 """
 
-from __future__ import annotations
-
 import gzip
 import importlib
 import io

@@ -3,8 +3,6 @@
 Invariant: a `LoggedCause` only words a message. A line may be out of date, so no verdict or refusal depends on one.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Sequence
 from dataclasses import dataclass
 from typing import TYPE_CHECKING

@@ -4,8 +4,6 @@ The patterns are also given to `grep -E` and `awk`, so they use only what those 
 a line that contains a key.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass

@@ -4,8 +4,6 @@ Invariant: a crash can get a member replaced, so it needs a specific phrase of `
 catalogue of `explain` can clear the data of blame, but never blames it.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Sequence
 from contextlib import suppress

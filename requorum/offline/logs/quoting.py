@@ -1,7 +1,5 @@
 """Make a line of a log safe to show."""
 
-from __future__ import annotations
-
 import re
 
 from requorum.common.parsing.etcd_log import readable_log

@@ -4,8 +4,6 @@ Lines and phrases are both reduced to their words in lower case. Quotes, JSON es
 do not matter. All phrases are searched at once, as a tree of common prefixes, so more phrases cost little more time.
 """
 
-from __future__ import annotations
-
 import json
 import math
 import re

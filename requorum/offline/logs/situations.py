@@ -4,8 +4,6 @@ Invariant: a log may be old, incomplete or from another cluster, so no advice he
 Each phrase is printed by etcd 3.2 or later, by its host or by one of its clients. Find a new one in that program first.
 """
 
-from __future__ import annotations
-
 import sys
 from dataclasses import dataclass
 

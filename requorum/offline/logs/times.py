@@ -1,7 +1,5 @@
 """Compare the times of log lines."""
 
-from __future__ import annotations
-
 import re
 from contextlib import suppress
 from datetime import datetime

@@ -1,7 +1,5 @@
 """Put what a log shows into words."""
 
-from __future__ import annotations
-
 import posixpath
 import textwrap
 from collections.abc import Sequence

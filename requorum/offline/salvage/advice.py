@@ -1,7 +1,5 @@
 """The advice that differs between `requorum recover` and `requorum salvage`."""
 
-from __future__ import annotations
-
 import os
 import shlex
 from collections.abc import Sequence

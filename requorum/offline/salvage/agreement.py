@@ -4,8 +4,6 @@ Invariant: a database is outvoted only by at least two members, which outnumber 
 A snapshot is a copy of some member's database, so it has a vote only if nothing but snapshots is compared.
 """
 
-from __future__ import annotations
-
 import heapq
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass

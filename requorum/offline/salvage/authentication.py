@@ -1,7 +1,5 @@
 """Find out whether the result of a replay has authentication enabled, and whether the data that it replaces has."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from contextlib import suppress
 

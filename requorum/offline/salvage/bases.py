@@ -1,7 +1,5 @@
 """The databases onto which a WAL could be replayed, and the members to which they belong."""
 
-from __future__ import annotations
-
 from abc import ABC, abstractmethod
 from contextlib import ExitStack
 from dataclasses import dataclass, replace

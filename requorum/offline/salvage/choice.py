@@ -1,7 +1,5 @@
 """Keep the inputs of one history, name the others, and ask if the operator has to choose."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from contextlib import ExitStack
 from dataclasses import dataclass

@@ -3,8 +3,6 @@
 Invariant: the result has the same keys, values and leases.
 """
 
-from __future__ import annotations
-
 from itertools import chain, zip_longest
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Say what a replay loses, or why there is none and what can be reached instead. No I/O."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 
 from requorum.common.problems import Problem

@@ -4,8 +4,6 @@ Each file has a place, which is its path as if every archive were a directory. A
 temporary copies are numbered, so an archive cannot choose where anything is written.
 """
 
-from __future__ import annotations
-
 import fcntl
 import os
 import re

@@ -1,7 +1,5 @@
 """Turn the paths on a command line into members and snapshots. The given files are never written to."""
 
-from __future__ import annotations
-
 import os
 import re
 import time

@@ -1,7 +1,5 @@
 """Give a rescue its files, compare it with the alternative, and describe its result."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from itertools import islice

@@ -4,8 +4,6 @@ Invariant: that etcd knows no network address. Its own URLs and its peer's are U
 old members are removed from its copy of the database before it starts.
 """
 
-from __future__ import annotations
-
 import os
 import platform
 import re

@@ -3,8 +3,6 @@
 Invariant: the file is private, gets its name only when it is complete, and replaces nothing.
 """
 
-from __future__ import annotations
-
 import hashlib
 import os
 from collections.abc import Iterable, Iterator, Sequence

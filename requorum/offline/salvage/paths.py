@@ -3,8 +3,6 @@
 The user has named every database, so each counts as a member's own: it may be the result even if no WAL continues it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from contextlib import ExitStack, suppress
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """The interface through which a salvage gets its files, from hosts or from local paths."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Protocol
 

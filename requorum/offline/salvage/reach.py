@@ -3,8 +3,6 @@
 Invariant: entries are applied only to a base that they follow without a gap, and that belongs to their history.
 """
 
-from __future__ import annotations
-
 import posixpath
 from bisect import bisect_left
 from collections.abc import Iterator, Sequence

@@ -1,7 +1,5 @@
 """Make a snapshot from local files. Its alarms are cleared, because a restore keeps them and etcd then refuses writes."""
 
-from __future__ import annotations
-
 import shutil
 from collections.abc import Collection, Iterator, Sequence
 from contextlib import closing, contextmanager

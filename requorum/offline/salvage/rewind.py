@@ -1,7 +1,5 @@
 """Write a database as it was at an earlier revision, by leaving out its later records. No etcd is needed."""
 
-from __future__ import annotations
-
 from itertools import takewhile
 from pathlib import Path
 

@@ -3,8 +3,6 @@
 Invariant: a result is returned only if etcd has applied every entry and has reached the predicted revision.
 """
 
-from __future__ import annotations
-
 import re
 import tempfile
 from abc import ABC, abstractmethod

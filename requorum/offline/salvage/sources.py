@@ -6,8 +6,6 @@ S3 is asked last, and only if a backup there could improve the result. If that s
 damaged, a rescue of its pages is compared with it. A revision that no WAL leads to is taken from the past of a later base.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, suppress

@@ -1,7 +1,5 @@
 """Keep a salvage from using a database whose keys the other members contradict, or from choosing between histories."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from contextlib import ExitStack, suppress
 from dataclasses import dataclass

@@ -4,8 +4,6 @@ Invariant: every acknowledged write is in the WALs of a quorum of voters. A lear
 a second copy of a voter's.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 

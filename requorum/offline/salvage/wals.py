@@ -1,7 +1,5 @@
 """Combine the members' WALs into the cluster's log. Changes nothing."""
 
-from __future__ import annotations
-
 from abc import ABC, abstractmethod
 from collections.abc import Sequence
 from contextlib import suppress

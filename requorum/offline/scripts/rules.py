@@ -4,8 +4,6 @@ A recovery makes etcd exit with an error, puts files of its own into the data di
 member for a while. So any removal there counts, unless a file that the recovery leaves alone keeps the script from it.
 """
 
-from __future__ import annotations
-
 import json
 import posixpath
 from collections.abc import Callable, Collection, Mapping

@@ -5,8 +5,6 @@ Invariant: a branch is left out only if its condition is known to be false. Only
 `etcd.config.shell` has the opposite task: it finds the one value that a setting certainly has, and where that is written.
 """
 
-from __future__ import annotations
-
 import posixpath
 import re
 from collections.abc import Callable, Mapping, Sequence

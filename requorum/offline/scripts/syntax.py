@@ -1,7 +1,5 @@
 """Parse the structure of a shell script. Words keep their quotes, and what is not understood is skipped."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import dataclass
 

@@ -1,7 +1,5 @@
 """Lead the checks of a fleet: read the inventories, ask for passwords once, fork, and sum up."""
 
-from __future__ import annotations
-
 import importlib
 import os
 import sys

@@ -1,7 +1,5 @@
 """The inventories of a fleet, and what became of each."""
 
-from __future__ import annotations
-
 import os
 from dataclasses import dataclass, field
 from pathlib import Path

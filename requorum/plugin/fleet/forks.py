@@ -1,7 +1,5 @@
 """Run jobs in forked processes, a limited number at a time, and pass on a request to stop."""
 
-from __future__ import annotations
-
 import os
 import signal
 import sys

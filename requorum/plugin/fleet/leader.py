@@ -1,7 +1,5 @@
 """Run one job for each cluster of a fleet, and show how each has ended. One cluster's failure affects no other."""
 
-from __future__ import annotations
-
 import gc
 import pickle
 import sys

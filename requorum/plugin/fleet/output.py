@@ -1,7 +1,5 @@
 """The output of a fleet: a line as each cluster ends, the failures, the reports, one table, and `--junit-xml`."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from pathlib import Path
 from xml.etree import ElementTree

@@ -1,7 +1,5 @@
 """Show a finding or a remedy once for all the hosts that have it. `-v` and the report have each host's own text."""
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 from collections.abc import Collection, Iterable, Sequence

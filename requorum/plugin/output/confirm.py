@@ -1,7 +1,5 @@
 """Describe what a run will do, and get the operator's confirmation before the first change."""
 
-from __future__ import annotations
-
 import sys
 import time
 from collections.abc import Iterator, Sequence

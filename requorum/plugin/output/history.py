@@ -1,7 +1,5 @@
 """Word the output of `requorum history`."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from itertools import takewhile
 from typing import TYPE_CHECKING

@@ -3,8 +3,6 @@
 Prose is wrapped at spaces. Commands, paths and anything in backticks are never broken, so they can be pasted.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Sequence
 from typing import TypeVar

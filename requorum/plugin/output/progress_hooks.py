@@ -1,7 +1,5 @@
 """Fit the progress display into a pytest session: keep it away from pytest's own output, and include xdist's workers."""
 
-from __future__ import annotations
-
 import json
 import os
 import tempfile

@@ -1,7 +1,5 @@
 """Turn off the parts of pytest's own output that Requorum replaces, and suspend its capture for a prompt."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager, nullcontext
 

@@ -1,7 +1,5 @@
 """The result of `--preconditions`: one line for each precondition, over all hosts and assumed outages."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field

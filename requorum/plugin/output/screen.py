@@ -1,7 +1,5 @@
 """The controller's output stream."""
 
-from __future__ import annotations
-
 import io
 import os
 import sys

@@ -1,7 +1,5 @@
 """Say what a slow survey is waiting for."""
 
-from __future__ import annotations
-
 import threading
 import time
 from collections.abc import Callable, Iterator

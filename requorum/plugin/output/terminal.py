@@ -4,8 +4,6 @@
 file, because pytest-xdist's workers cannot print.
 """
 
-from __future__ import annotations
-
 import threading
 import time
 from collections.abc import Callable, Collection

@@ -3,8 +3,6 @@
 A recovery starts only if it is the approved one, and resumes only under the plan that it began with.
 """
 
-from __future__ import annotations
-
 import hashlib
 import os
 import shlex

@@ -1,7 +1,5 @@
 """Describe how a recovery differs from an approved plan. No I/O. Each result is a list of lines, empty if it does not."""
 
-from __future__ import annotations
-
 import difflib
 import re
 from collections.abc import Iterator, Sequence

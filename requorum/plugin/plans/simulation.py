@@ -3,8 +3,6 @@
 The child has its own temporary journal, so the run's journal contains nothing simulated.
 """
 
-from __future__ import annotations
-
 import copy
 import os
 import pickle

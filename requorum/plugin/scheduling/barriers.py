@@ -6,8 +6,6 @@ group of items may start; `scheduler.Lanes` carries that out and `scheduler.Gate
 Every item ends in one of three ways: with its own reports, as BLOCKED (skipped), or as INTERRUPTED (failed, effect unknown).
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable, Generator, Iterable, Sequence
 from functools import cached_property

@@ -7,10 +7,9 @@ That skips nothing only if pytest has no say in whether those items run, and no 
 Site steps, other fixtures, marks and another plugin's `pytest_runtest_setup` therefore make a step run host by host.
 """
 
-from __future__ import annotations
-
 import inspect
-from collections.abc import Callable, Mapping, Sequence
+from annotationlib import Format
+from collections.abc import Callable, Collection, Mapping, Sequence
 from concurrent.futures import Future, wait
 from functools import partial
 
@@ -86,7 +85,12 @@ def bind(function: Callable[..., object], kinds: Mapping[str, type], run: BaseRu
             return host
         return kinds[name](run, host) if name == "host" else kinds[name](run)
 
-    return partial(function, **{name: fixture(name) for name in inspect.signature(function).parameters})
+    return partial(function, **{name: fixture(name) for name in parameter_names(function)})
+
+
+def parameter_names(function: Callable[..., object]) -> Collection[str]:
+    """Return a step's parameters. Its annotations are not evaluated, which could fail or import a subject."""
+    return inspect.signature(function, annotation_format=Format.STRING).parameters.keys()
 
 
 def _is_plain(item: pytest.Function, first: pytest.Function) -> bool:
@@ -96,5 +100,5 @@ def _is_plain(item: pytest.Function, first: pytest.Function) -> bool:
         and site_of(item) is None
         and not any(item.iter_markers())
         and set(item.fixturenames) <= {"request", "target", "host", *OF_THE_RUN}
-        and "request" not in inspect.signature(item.obj).parameters
+        and "request" not in parameter_names(item.obj)
     )

@@ -1,7 +1,5 @@
 """The order of steps: by number, then by host."""
 
-from __future__ import annotations
-
 import itertools
 import runpy
 from collections.abc import Callable, Mapping, Sequence

@@ -1,7 +1,5 @@
 """The plugin that every process of a run has: it assigns steps to hosts and records how each step goes."""
 
-from __future__ import annotations
-
 import pickle
 from collections.abc import Callable, Generator, Iterable, Iterator
 from contextlib import contextmanager, suppress

@@ -9,8 +9,6 @@ that, an item starts only with a permit: a file that the controller creates and 
 only once, so no item starts twice in any process.
 """
 
-from __future__ import annotations
-
 import os
 import pickle
 from collections import deque

@@ -1,7 +1,5 @@
 """Verify before the first step that the collected steps are complete, and that they act on the right hosts."""
 
-from __future__ import annotations
-
 import ast
 import re
 from collections.abc import Collection, Iterable, Iterator, Sequence

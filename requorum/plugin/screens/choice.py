@@ -3,8 +3,6 @@
 Invariant: only whole paragraphs are left out, and only if the last command works without them.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection, Sequence
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """The end of a screen: the result, its cause and the next step, which always comes last."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from dataclasses import dataclass

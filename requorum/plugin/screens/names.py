@@ -3,8 +3,6 @@
 Only names that stand for a host are shortened. A name within a sentence may be part of a certificate or a setting.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 

@@ -1,7 +1,5 @@
 """Work out the cause and the one next step with which a run ends. The terminal and the report both show them."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, replace

@@ -1,7 +1,5 @@
 """The middle of a screen: what a run will do, what it can lose, and until when it can be rolled back."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from requorum.common.wording import Routine

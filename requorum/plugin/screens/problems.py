@@ -1,7 +1,5 @@
 """What -v adds before the end of a screen: every problem on every host, with its whole remedy."""
 
-from __future__ import annotations
-
 from requorum.common.wording import Detailed
 from requorum.plugin.cluster import cluster_of
 from requorum.plugin.output.layout import labelled, unique

@@ -1,7 +1,5 @@
 """The top of a screen: the verdict, the members, and any evidence that neither the plan nor the cause will show."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from textwrap import indent

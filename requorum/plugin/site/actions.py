@@ -4,8 +4,6 @@ Its body is arbitrary Python, which cannot be simulated. So a plan never enters 
 recovery journals the whole body as a change, whatever it does.
 """
 
-from __future__ import annotations
-
 import ast
 import hashlib
 import inspect

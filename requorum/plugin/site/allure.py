@@ -1,7 +1,5 @@
 """Journal `allure.step` and `allure.attach`. The Allure results are derived from the journal, not from Allure's plugin."""
 
-from __future__ import annotations
-
 import hashlib
 import mimetypes
 import re

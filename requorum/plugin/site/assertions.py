@@ -3,8 +3,6 @@
 pytest's own explanation prints every object on the way, such as the whole environment for `os.environ.get(name)`.
 """
 
-from __future__ import annotations
-
 import ast
 import linecache
 import traceback

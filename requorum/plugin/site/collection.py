@@ -1,7 +1,5 @@
 """The plugin that adds site steps and checks to a run."""
 
-from __future__ import annotations
-
 import inspect
 import itertools
 import re

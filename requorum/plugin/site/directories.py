@@ -1,7 +1,5 @@
 """Load and check the site directories. A mistake is recorded with its file, so that a run can go on without it."""
 
-from __future__ import annotations
-
 import ast
 import importlib.util
 import inspect

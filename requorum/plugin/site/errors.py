@@ -1,7 +1,5 @@
 """Describe an error in site code by its file and line, without a traceback."""
 
-from __future__ import annotations
-
 import traceback
 from collections.abc import Sequence
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The fixtures that every site test has. They take precedence over those of plugins, including testinfra's `host`."""
 
-from __future__ import annotations
-
 import pytest
 
 from requorum.plugin.cluster import cluster_of

@@ -3,8 +3,6 @@
 Invariant: a host that is only in a group never blocks a recovery by being unreachable.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from requorum.common.problems import Problem

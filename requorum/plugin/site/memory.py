@@ -1,7 +1,5 @@
 """The values that site steps keep for later steps and runs. The journal is their only store."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator, MutableMapping
 from typing import Any

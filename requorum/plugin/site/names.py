@@ -1,7 +1,5 @@
 """The names by which an operator refers to site steps and their files."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection
 from dataclasses import dataclass

@@ -4,8 +4,6 @@ They hang directly below the session. Given the directories as arguments, pytest
 parent directory, and would give equal ids to files with equal names.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The site steps that an earlier run has left pending, and the run that does nothing else."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Iterable
 
 from requorum.audit.journal.records import PlannedStep

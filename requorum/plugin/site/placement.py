@@ -1,7 +1,5 @@
 """Turn what a site wrote in `@step`, or a plain check, into a complete step with a number."""
 
-from __future__ import annotations
-
 import difflib
 import inspect
 import math

@@ -1,7 +1,5 @@
 """`--skip-step`: check its values, and offer it wherever site code would hold up a run."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 
 from requorum.common.problems import Problem

@@ -3,8 +3,6 @@
 Invariant: a trial runs no shipped step, so it writes no marker, and no later run takes it for part of a recovery.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator
 
 from requorum.audit.report.terms import TRIAL, display_name

@@ -1,7 +1,5 @@
 """`require`, and plain wording for failed assertions. pytest's own wording shows Python expressions."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable
 

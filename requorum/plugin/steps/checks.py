@@ -1,7 +1,5 @@
 """The checks of settings, of speed, of size and before an upgrade to etcd 3.6, which are the same for every deployment."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from requorum.etcd.config.agreement import compare_serving

@@ -1,7 +1,5 @@
 """What the `step` decorator records about a test function."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass
 

@@ -1,7 +1,5 @@
 """A failed phase as a value, and its failure block: expected, found, changed, next."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Literal
 

@@ -1,7 +1,5 @@
 """Journal what a step prints. pytest's capture would not do: `-s` turns it off, and it cannot tell threads apart."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Iterator
 from contextlib import contextmanager, redirect_stderr, redirect_stdout, suppress

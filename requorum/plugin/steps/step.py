@@ -1,7 +1,5 @@
 """A step and its phases: preconditions, at most one action, and postconditions, in that order."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Iterable
 from concurrent.futures import Future, wait
 from contextlib import ExitStack, suppress

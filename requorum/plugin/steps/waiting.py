@@ -3,8 +3,6 @@
 A host that is briefly unreachable is polled again. Modes that change nothing read once and do not wait.
 """
 
-from __future__ import annotations
-
 import operator
 import time
 from collections.abc import Callable, Sequence

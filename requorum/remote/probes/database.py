@@ -1,7 +1,5 @@
 """Read parts of a database file on a host, without transferring the rest."""
 
-from __future__ import annotations
-
 import base64
 import re
 import shlex

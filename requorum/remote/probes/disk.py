@@ -1,7 +1,5 @@
 """Measure the room on a host, and detect a full disk: one without free blocks or without free inodes."""
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Iterable
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Recognize a server or an agent of k3s or RKE2."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 

@@ -1,7 +1,5 @@
 """Read files byte for byte, and tell a missing file from an unreadable one."""
 
-from __future__ import annotations
-
 import base64
 from collections.abc import Mapping
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """Resolve and dial a name as a host's etcd does."""
 
-from __future__ import annotations
-
 from requorum.common.shell import shell_script
 
 NAMES = shell_script("remote/probes/container.sh") + shell_script("remote/probes/names.sh")

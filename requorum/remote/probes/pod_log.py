@@ -1,7 +1,5 @@
 """Read the log of etcd's static pod, under kubeadm or RKE2."""
 
-from __future__ import annotations
-
 from requorum.common.shell import assign, shell_script
 
 POD_LOGS = "/var/log/pods/kube-system_etcd-*/etcd"

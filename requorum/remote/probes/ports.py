@@ -1,7 +1,5 @@
 """Find what listens on a host's TCP ports, and whether the members on hosts that are unreachable over SSH still listen."""
 
-from __future__ import annotations
-
 import re
 import shlex
 from collections.abc import Iterable

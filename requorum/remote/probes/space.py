@@ -1,7 +1,5 @@
 """Check that a file system has room, and say how much is missing."""
 
-from __future__ import annotations
-
 import math
 from dataclasses import dataclass
 

@@ -3,8 +3,6 @@
 Invariant: no member is rebuilt in such a directory, unless the operator has mounted a file system in memory for it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import dataclass
 from pathlib import PurePosixPath

@@ -1,7 +1,5 @@
 """Read the times of a member's newest WAL segment, which show whether it is a copy."""
 
-from __future__ import annotations
-
 import re
 from dataclasses import dataclass
 

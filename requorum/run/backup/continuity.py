@@ -5,8 +5,6 @@ later backup records the loss in its manifest. So the loss is reported until it 
 revision has caught up and a compaction has removed the evidence.
 """
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Callable, Collection, Sequence
 from contextlib import suppress

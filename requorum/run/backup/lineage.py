@@ -3,8 +3,6 @@
 `--keep` may remove those, so a cluster's name is not enough: two clusters can share a name and a directory.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 from pathlib import Path
 from typing import Protocol

@@ -1,7 +1,5 @@
 """Check the age and the files of a cluster's newest backup."""
 
-from __future__ import annotations
-
 import errno
 import shlex
 import time

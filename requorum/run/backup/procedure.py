@@ -1,7 +1,5 @@
 """Take a backup of a working cluster: what `requorum backup` does."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Sequence
 from contextlib import ExitStack, closing
 from dataclasses import dataclass, field, replace

@@ -1,7 +1,5 @@
 """Ask Patroni's nodes until the outcome of an election is known. The caller provides the way to reach them."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Whether a member's files contain Patroni's data, and what Patroni's nodes say about themselves."""
 
-from __future__ import annotations
-
 import base64
 import re
 import shlex

@@ -1,7 +1,5 @@
 """What a run does about Patroni."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from requorum.etcd.storage.patroni import PatroniCluster

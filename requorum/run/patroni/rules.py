@@ -8,8 +8,6 @@ It is also safe only if some node takes the lock afterwards, since only the lead
 cluster only a running primary does, and `patronictl resume` fails without `config`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 

@@ -4,8 +4,6 @@ Invariant: slowness is no evidence against a member's data. It ends no recovery 
 gives up a member only if the operator asks for that and the members that stay are fast.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Sequence
 from dataclasses import replace
 from typing import TypeVar

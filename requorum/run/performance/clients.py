@@ -4,8 +4,6 @@ Invariant: a measurement of a disk, a link, the CPU or the memory only names a c
 suffer, because the member does not serve, commits late or keeps losing its leader. Otherwise it is a warning at most.
 """
 
-from __future__ import annotations
-
 from requorum.audit.journal.records import Severity
 from requorum.run.performance.facts import COMMIT_SECONDS, DEFAULT_ELECTION_SECONDS, Observed
 

@@ -4,8 +4,6 @@ Invariant: at most one member is away at a time, and only while all others are h
 and leaves no state behind, so an interrupted one needs neither a resume nor an abort.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 

@@ -1,7 +1,5 @@
 """What a deployment supplies about a running member, and what was observed of it."""
 
-from __future__ import annotations
-
 import math
 import re
 import statistics

@@ -1,7 +1,5 @@
 """The findings about speed and size, as they are kept in a diagnosis."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field, replace
 
 from requorum.audit.journal.records import MemberMeasured, PerformanceFinding, PerformanceMeasured, Severity

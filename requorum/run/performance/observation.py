@@ -4,8 +4,6 @@ Invariant: members that commit quickly cost one round of requests. Others are ob
 are quick again, so that a single stall decides nothing. An idle cluster hardly syncs, so the requests also provide samples.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor, wait

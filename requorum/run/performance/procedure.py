@@ -1,7 +1,5 @@
 """Put the defragmentation of a healthy cluster into words, for every deployment."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator, Mapping
 
 from requorum.audit.journal.records import RepairFound

@@ -1,7 +1,5 @@
 """Warn before a database reaches its quota, and choose how to make room. The quota applies to the file, with its free pages."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import replace
 

@@ -4,8 +4,6 @@ Invariant: only what was observed for MINIMUM_SECONDS in this run can be a failu
 clients.py decides. etcd's counters from before give a note, or a warning if a request of this run confirms them.
 """
 
-from __future__ import annotations
-
 import math
 from collections import Counter
 from collections.abc import Mapping, Sequence

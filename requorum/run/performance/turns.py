@@ -6,8 +6,6 @@ A member renews no lease during its turn. A follower thus fails only its own cli
 expiring their leases (etcd issue 13313), so it first hands over its leadership.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass

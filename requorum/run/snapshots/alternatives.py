@@ -1,7 +1,5 @@
 """Find the newest intact snapshot when the given one is damaged. It is offered, and never restored without being named."""
 
-from __future__ import annotations
-
 import posixpath
 import time
 from collections.abc import Collection, Mapping

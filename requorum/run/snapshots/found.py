@@ -1,7 +1,5 @@
 """Order the snapshots that were found, and word the offer to restore one."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 

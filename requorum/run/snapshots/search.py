@@ -1,7 +1,5 @@
 """Search directories for snapshots, and read the revision of each. Changes nothing."""
 
-from __future__ import annotations
-
 import json
 import math
 import os

@@ -1,7 +1,5 @@
 """Turn the value of `--restore` into a verified snapshot on the control node. No host is changed."""
 
-from __future__ import annotations
-
 import difflib
 import re
 import shlex

@@ -1,7 +1,5 @@
 """Summarize a database file, wherever it is."""
 
-from __future__ import annotations
-
 import posixpath
 from collections.abc import Generator
 from functools import cache

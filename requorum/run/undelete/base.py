@@ -3,8 +3,6 @@
 It leaves no marker. What remains to be done follows from the keys, so an unfinished one blocks no other procedure.
 """
 
-from __future__ import annotations
-
 import os
 import time
 from abc import abstractmethod

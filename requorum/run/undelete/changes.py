@@ -3,8 +3,6 @@
 Invariant: etcd itself checks that a key is missing, in the transaction that writes it. No key overtakes an earlier one.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
 from itertools import islice

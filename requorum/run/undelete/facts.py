@@ -1,7 +1,5 @@
 """Read the keys that an undelete is about: the present ones, and the old ones from the cheapest source that has them."""
 
-from __future__ import annotations
-
 import os
 from abc import ABC, abstractmethod
 from collections.abc import Iterable, Mapping

@@ -1,7 +1,5 @@
 """Whether Kubernetes' garbage collector is stopped while deleted objects are written back."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 

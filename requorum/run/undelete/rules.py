@@ -1,7 +1,5 @@
 """Compare the keys of an undelete with what the cluster has under their names now."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Collection, Sequence
 

@@ -3,8 +3,6 @@
 The Role cannot read a LimitRange, a ResourceQuota or a policy. So the API server is asked, with `dryRun=All`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from contextlib import suppress
 

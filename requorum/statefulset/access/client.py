@@ -4,8 +4,6 @@ Transactions run in a temporary pod. It has a shell even if etcd's image has non
 against the member's memory limit a second time.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Collection, Iterator, Sequence
 from contextlib import contextmanager

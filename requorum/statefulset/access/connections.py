@@ -1,7 +1,5 @@
 """Keep a `kubectl exec` open between the scripts of a pod. Starting one takes longer than most scripts do."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import threading

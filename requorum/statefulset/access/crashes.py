@@ -1,7 +1,5 @@
 """End the wait for a member whose container keeps failing in the same way, or is never started."""
 
-from __future__ import annotations
-
 import re
 import time
 from collections.abc import Iterator

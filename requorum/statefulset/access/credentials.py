@@ -1,7 +1,5 @@
 """Choose the credentials for a member's pod. Those of the control node travel only on standard input."""
 
-from __future__ import annotations
-
 import os
 from dataclasses import dataclass
 from pathlib import Path, PurePosixPath

@@ -4,8 +4,6 @@ The pod has another name, other labels, other containers and other resources. A 
 different value, or keep the pod from starting.
 """
 
-from __future__ import annotations
-
 import json
 import math
 import re

@@ -1,7 +1,5 @@
 """Ask a member with the etcdctl of its own image."""
 
-from __future__ import annotations
-
 import json
 import posixpath
 import shlex

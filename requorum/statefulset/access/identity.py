@@ -3,8 +3,6 @@
 OpenShift chooses them by who creates the pod, so the template alone can give a pod that cannot read the member's files.
 """
 
-from __future__ import annotations
-
 from copy import deepcopy
 
 from requorum.statefulset.facts.objects import REVISION_LABEL, Pod, Workload

@@ -1,7 +1,5 @@
 """Call kubectl, which knows every kind of login. Each call names the inventory's context and has a deadline."""
 
-from __future__ import annotations
-
 import json
 import re
 import shlex

@@ -4,8 +4,6 @@ Invariant: a run patches the StatefulSet only together with a test that the lock
 any other change. A lock whose heartbeat stands still may be taken over. That needs no common clock.
 """
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Sequence
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Let a kubeconfig's login plugin talk to the operator. Later calls of kubectl use the token that it has cached."""
 
-from __future__ import annotations
-
 import os
 import select
 import subprocess

@@ -1,7 +1,5 @@
 """Derive pods from the StatefulSet's template. No I/O."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from copy import deepcopy

@@ -3,8 +3,6 @@
 If neither does, as with mutual TLS in an image without a shell, its log still shows the syncs that took over a second.
 """
 
-from __future__ import annotations
-
 import re
 import time
 from collections.abc import Callable

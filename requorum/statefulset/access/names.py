@@ -1,7 +1,5 @@
 """Ask the cluster's DNS whether a pod of the StatefulSet has a name. The Role cannot read the Service."""
 
-from __future__ import annotations
-
 import re
 
 from requorum.common.waiting import wait_out

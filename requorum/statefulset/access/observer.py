@@ -1,7 +1,5 @@
 """Gather evidence of the members' settings. No start script is run for that, because it can change the cluster."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import replace

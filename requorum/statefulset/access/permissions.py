@@ -1,7 +1,5 @@
 """Verify that kubectl reaches the inventory's cluster, and that the user may do what a command needs."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Sequence
 from typing import NamedTuple
 

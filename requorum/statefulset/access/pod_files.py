@@ -1,7 +1,5 @@
 """Read what only a member's container shows: its certificates, clock and files. No Secret is requested."""
 
-from __future__ import annotations
-
 import posixpath
 import shlex
 import time

@@ -1,7 +1,5 @@
 """Create, await and remove Requorum's own pods."""
 
-from __future__ import annotations
-
 import re
 import secrets
 import threading

@@ -1,7 +1,5 @@
 """The programs that Requorum's scripts need in etcd's image, unless a tools image supplies them."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from requorum.common.problems import Problem

@@ -4,8 +4,6 @@ A recovery makes hundreds of requests, and starting kubectl for each would take 
 Unix socket in a private directory, and ends with this process even if that is killed.
 """
 
-from __future__ import annotations
-
 import json
 import select
 import socket

@@ -1,7 +1,5 @@
 """Derive the resources of Requorum's pods from etcd's. No I/O."""
 
-from __future__ import annotations
-
 import math
 from copy import deepcopy
 from fractions import Fraction

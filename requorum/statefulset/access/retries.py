@@ -1,7 +1,5 @@
 """Tell a passing failure of the API server, or of the way to it, from a lasting one, and wait for it to pass."""
 
-from __future__ import annotations
-
 import random
 import re
 import time

@@ -4,8 +4,6 @@ Invariant: a reader's claim stays read-only, so that Kubernetes does not relabel
 takes the level of the files instead.
 """
 
-from __future__ import annotations
-
 import re
 from dataclasses import dataclass
 

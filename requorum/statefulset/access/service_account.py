@@ -4,8 +4,6 @@ Invariant: a recovery never exchanges the inventory's context for a ServiceAccou
 A backup or a check does so only if the StatefulSet there has the inventory's UID.
 """
 
-from __future__ import annotations
-
 import os
 from dataclasses import replace
 from pathlib import Path

@@ -1,7 +1,5 @@
 """One process's access to a StatefulSet."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from contextlib import suppress

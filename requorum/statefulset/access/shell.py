@@ -3,8 +3,6 @@
 Invariant: output counts only if it ends with the end marker. kubectl's exit code does not show that it is complete.
 """
 
-from __future__ import annotations
-
 import os
 import secrets
 import shlex

@@ -1,7 +1,5 @@
 """Survey a StatefulSet: read its objects, ask its members, and compare their data."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Collection
 from dataclasses import dataclass, replace

@@ -4,8 +4,6 @@ A fetch skips the blocks that the copy already has. So a volume that was read fo
 once its member has stopped, and every block is still verified. On a far link, blocks and snapshots are compressed.
 """
 
-from __future__ import annotations
-
 import gzip
 import hashlib
 import math

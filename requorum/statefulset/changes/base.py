@@ -1,7 +1,5 @@
 """The base class of the changes to a StatefulSet."""
 
-from __future__ import annotations
-
 from abc import abstractmethod
 from collections.abc import Callable
 from dataclasses import dataclass, field

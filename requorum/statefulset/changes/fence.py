@@ -1,7 +1,5 @@
 """Set the StatefulSet's range of ordinals, and take the pods outside it out of service."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, replace
 from functools import partial
 

@@ -1,7 +1,5 @@
 """Copy, restore and exchange the files on the members' volumes."""
 
-from __future__ import annotations
-
 import os
 import shlex
 import shutil

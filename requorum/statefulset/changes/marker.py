@@ -1,7 +1,5 @@
 """Write, advance and remove the marker."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime
 

@@ -1,7 +1,5 @@
 """Change the member list and the alarms of a running cluster."""
 
-from __future__ import annotations
-
 import shlex
 from dataclasses import dataclass, field
 from pathlib import Path

@@ -3,8 +3,6 @@
 Invariant: no pod is deleted by force, and the replicas are never reduced while Kubernetes would delete the claims.
 """
 
-from __future__ import annotations
-
 import re
 from dataclasses import dataclass
 from functools import partial

@@ -1,7 +1,5 @@
 """Copy volumes to the control node, and judge the copies with the readers of `inspect`."""
 
-from __future__ import annotations
-
 import os
 import re
 from contextlib import ExitStack

@@ -1,7 +1,5 @@
 """Answer the questions of the rules from copies of the volumes, which pods that mount them read-only send."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Sequence
 from contextlib import closing, suppress

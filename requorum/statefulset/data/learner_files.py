@@ -4,8 +4,6 @@ A learner that starts with an empty WAL has no member list, so it answers the le
 `initial-advertise-peer-urls`. A cluster can work although those lead nowhere. These files include the member list.
 """
 
-from __future__ import annotations
-
 import json
 import mmap
 import os

@@ -1,7 +1,5 @@
 """Read the credentials with which Requorum will log in to restored data."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from requorum.etcd.tls.clients import ClientCertificate

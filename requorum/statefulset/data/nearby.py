@@ -1,7 +1,5 @@
 """Read the etcd data that a claim has outside the member's data directory."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from posixpath import basename, dirname
 

@@ -1,7 +1,5 @@
 """Ask Patroni's nodes from a pod, and remove their outdated keys from the snapshot of a rebuild."""
 
-from __future__ import annotations
-
 import base64
 from collections.abc import Sequence
 from pathlib import Path

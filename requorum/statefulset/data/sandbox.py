@@ -1,7 +1,5 @@
 """Replay a WAL with the etcd of the members' own image, in a maintenance pod."""
 
-from __future__ import annotations
-
 import os
 import signal
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Forecast and make the snapshot of a rebuild: the operator's own, or a salvage of the volumes."""
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import ExitStack, closing, contextmanager

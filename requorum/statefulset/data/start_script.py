@@ -1,7 +1,5 @@
 """Find a script in the pod template that would empty a volume or change the member list."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """Store values as JSON in the StatefulSet's annotations."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Mapping
 from dataclasses import asdict, dataclass

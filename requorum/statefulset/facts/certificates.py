@@ -1,7 +1,5 @@
 """The certificates that a member's pod has."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import UTC, datetime

@@ -1,7 +1,5 @@
 """The annotation that records which pods are kept out of the StatefulSet's range of ordinals."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from requorum.statefulset.facts.annotations import Stored

@@ -1,7 +1,5 @@
 """Follow a container's command to etcd's settings, without running it. The parsers are those for hosts."""
 
-from __future__ import annotations
-
 import json
 import posixpath
 import re

@@ -1,7 +1,5 @@
 """The cluster IDs that a StatefulSet had before its rebuilds. With them, `--keep` recognizes its older backups."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """Read a member's container log. Only its errors are kept, because other lines may contain keys."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """What etcdctl would present to a member that starts from the template."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 
 from requorum.etcd.tls.clients import ClientCertificate

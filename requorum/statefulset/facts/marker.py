@@ -1,7 +1,5 @@
 """The annotations in which the StatefulSet records a recovery. The field names are a stored format."""
 
-from __future__ import annotations
-
 import base64
 import json
 import zlib

@@ -1,7 +1,5 @@
 """Read the StatefulSet, its pods and its claims from what the API server returns."""
 
-from __future__ import annotations
-
 import json
 import re
 from dataclasses import dataclass, field, replace

@@ -3,8 +3,6 @@
 What etcd has really used comes before what the template suggests, provided that its pod was made from that template.
 """
 
-from __future__ import annotations
-
 import posixpath
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace

@@ -4,8 +4,6 @@ Invariant: a member counts as not serving only if etcd says so, lets the request
 has ended. Any other failure says nothing about the member.
 """
 
-from __future__ import annotations
-
 import re
 from enum import Enum
 

@@ -1,7 +1,5 @@
 """The settings of a member in a pod."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from dataclasses import dataclass

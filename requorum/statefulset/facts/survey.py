@@ -1,7 +1,5 @@
 """What Kubernetes and the running members report. Readiness is left out, because a Ready pod may serve other data."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import NamedTuple

@@ -1,7 +1,5 @@
 """What a member's volume contains."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import dataclass
 

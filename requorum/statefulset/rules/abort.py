@@ -1,7 +1,5 @@
 """Decide whether an unfinished recovery can be rolled back."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from requorum.common import invocation

@@ -4,8 +4,6 @@ Invariant: a member is replaced only for a fault in its data or its membership. 
 a new member would meet it too.
 """
 
-from __future__ import annotations
-
 from requorum.common import invocation
 from requorum.common.problems import Evidence, Problem
 from requorum.common.text import plural, size

@@ -4,8 +4,6 @@ Invariant: what a working cluster can have is no fault. Clients may have another
 names than the advertised ones. No key is read, so only etcd can say that it does not fit.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 

@@ -4,8 +4,6 @@
 otherwise asks `repair` and then `outage`. Any rule can end the diagnosis by raising RefusalError.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from requorum.audit.journal.records import Mode

@@ -7,8 +7,6 @@ A range has no gaps. An old member may stay between two new ones only if the old
 that starts without quorum serves nothing. Otherwise the new cluster gets the pods on one side of it, and the others wait.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import replace
 from itertools import groupby

@@ -1,7 +1,5 @@
 """Describe and compare the volumes for `decide`, and read the state of the cluster from the newest one."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 from itertools import chain

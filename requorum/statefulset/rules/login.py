@@ -3,8 +3,6 @@
 Invariant: a member that could not be asked may be serving. It is not evidence of an outage.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection
 
 from requorum.common import invocation

@@ -4,8 +4,6 @@ Invariant: "None" needs evidence from every volume, or a majority that keeps its
 Data that is discarded is counted before the run, and listed after it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 
 from requorum.audit.journal.records import AssessedLoss

@@ -1,7 +1,5 @@
 """Gather the evidence about members, and ask for the decisions that concern them."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from itertools import permutations

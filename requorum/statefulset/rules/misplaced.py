@@ -4,8 +4,6 @@ Invariant: as on hosts, other data is ignored only if a member has the same hist
 users, roles and leases.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 
 from requorum.common.consent import Consent, LossKind

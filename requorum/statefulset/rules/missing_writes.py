@@ -1,7 +1,5 @@
 """Give the containers' logs to the rule that finds the period in which a rebuild can lack writes."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace

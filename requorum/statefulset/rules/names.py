@@ -4,8 +4,6 @@ Invariant: no member is stopped or removed unless its new pod can find its peers
 Ready pods, unless it has `publishNotReadyAddresses`. A cluster can serve that way, and still be unable to start.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from dataclasses import replace

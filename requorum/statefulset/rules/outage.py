@@ -6,8 +6,6 @@ acknowledged write. The other pods are stopped first, because an emptied voter c
 A pod without data that cannot be a member does not hold up a rebuild. It is left out, and joins in a later run.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, replace
 

@@ -1,7 +1,5 @@
 """Judge a member's certificates and clock, and data that only its running etcd still has."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from dataclasses import replace
 from datetime import datetime, timedelta

@@ -4,8 +4,6 @@
 member lives long enough for a snapshot and a defragmentation. A rebuild ends the alarm while the members are stopped.
 """
 
-from __future__ import annotations
-
 import math
 import re
 from collections.abc import Collection, Sequence

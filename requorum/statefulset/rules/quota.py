@@ -1,7 +1,5 @@
 """Compare a database with its quota. An unknown quota is not etcd's default."""
 
-from __future__ import annotations
-
 from requorum.etcd.alarms import can_keep_history, has_room
 from requorum.statefulset.facts.settings import Settings
 from requorum.statefulset.facts.survey import Survey

@@ -3,8 +3,6 @@
 Invariant: a rebuild is planned only if the operator has given the flags that its loss needs.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace

@@ -4,8 +4,6 @@ Invariant: a member's data is discarded only if the serving cluster has all of i
 Emptied pods can bootstrap a cluster with the old ID, and the failed member then has the only copy of the real data.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 

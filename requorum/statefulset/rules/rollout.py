@@ -4,8 +4,6 @@ Requorum's pods and the members that it starts come from the present template. W
 that template can have an image that the operator has not released to the members yet.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Collection, Iterator
 from dataclasses import replace

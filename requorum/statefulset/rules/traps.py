@@ -1,7 +1,5 @@
 """Refuse work that the StatefulSet's own setup would turn into harm."""
 
-from __future__ import annotations
-
 import json
 import shlex
 from collections.abc import Iterable, Iterator

@@ -1,7 +1,5 @@
 """The work that a diagnosis calls for, and the evidence that the rules may ask for."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from typing import Protocol

@@ -1,7 +1,5 @@
 """Note the snapshot of an unfinished undelete in the reports directory."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from pathlib import Path
 

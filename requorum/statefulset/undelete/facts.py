@@ -1,7 +1,5 @@
 """The sources of old keys in a StatefulSet."""
 
-from __future__ import annotations
-
 from contextlib import closing
 from pathlib import Path
 

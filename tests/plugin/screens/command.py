@@ -1,7 +1,5 @@
 """Run the `requorum` command, or pytest, on a fake cluster, in a process of its own."""
 
-from __future__ import annotations
-
 import multiprocessing
 import os
 import re

@@ -1,7 +1,5 @@
 """The ordinary situations whose screens are kept in expected/. They follow users' public reports."""
 
-from __future__ import annotations
-
 import json
 from dataclasses import dataclass
 

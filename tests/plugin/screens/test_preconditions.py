@@ -1,7 +1,5 @@
 """In an outage, `--preconditions` has one vocabulary and a short screen, which ends with the next command."""
 
-from __future__ import annotations
-
 import re
 
 from tests.plugin.screens.command import show

@@ -1,7 +1,5 @@
 """pytest shows the screens of the `requorum` command, and -v only adds to them."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

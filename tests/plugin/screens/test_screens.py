@@ -5,8 +5,6 @@ After a change of wording, write the files again and read their diff:
     REQUORUM_WRITE_SCREENS=1 pytest tests/plugin/screens
 """
 
-from __future__ import annotations
-
 import os
 import re
 from pathlib import Path

@@ -1,7 +1,5 @@
 """`requorum backup` on a working cluster, the check of its age, and the refusal that lists the backups."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 import tarfile

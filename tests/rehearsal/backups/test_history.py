@@ -1,7 +1,5 @@
 """Find a deletion with `requorum history`, and undo it with the command that is printed."""
 
-from __future__ import annotations
-
 import re
 import shlex
 import sys

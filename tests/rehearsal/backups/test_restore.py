@@ -1,7 +1,5 @@
 """Back up a cluster, lose every member, and restore it."""
 
-from __future__ import annotations
-
 import shutil
 from pathlib import Path
 

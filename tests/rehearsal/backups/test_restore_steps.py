@@ -1,7 +1,5 @@
 """Restores that begin with a running cluster or without a data directory, lose power, or lose Flannel's data."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from lab import Lab, flannel

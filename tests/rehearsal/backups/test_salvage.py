@@ -1,7 +1,5 @@
 """Salvage members that cannot start, and return a cluster to an earlier revision."""
 
-from __future__ import annotations
-
 import json
 import random
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Lose every disk and the control node, and restore an encrypted backup from S3 with the commands that Requorum prints."""
 
-from __future__ import annotations
-
 import os
 import re
 import shlex

@@ -1,7 +1,5 @@
 """Bring deleted keys back while clients write, from each source, and after a kill."""
 
-from __future__ import annotations
-
 import os
 import signal
 from contextlib import closing

@@ -1,7 +1,5 @@
 """`requorum verify -i` starts an encrypted backup from S3 in a sandbox, and leaves the cluster as it was."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """Test all lists of members together: etcd's own, master-config.yaml, etcd.conf, Ansible's [etcd] and Flannel's."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from pathlib import Path
 

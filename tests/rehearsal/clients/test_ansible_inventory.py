@@ -1,7 +1,5 @@
 """The Ansible group [etcd] follows the member list. In the end, the file is identical to the original."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """etcd runs on dedicated hosts. Its clients, two masters and a node, are on client-only hosts."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from pathlib import Path
 

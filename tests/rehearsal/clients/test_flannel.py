@@ -1,7 +1,5 @@
 """Flannel runs on every host. A recovery updates its endpoints, preserves its leases and restarts it."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from pathlib import Path
 

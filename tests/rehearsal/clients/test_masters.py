@@ -1,7 +1,5 @@
 """Recover etcd on OpenShift masters, along with their configuration, API servers and controllers."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Recover the etcd of a real Patroni cluster. No two primaries may ever accept writes, and no committed row may be lost."""
 
-from __future__ import annotations
-
 import json
 import shutil
 import time

@@ -1,7 +1,5 @@
 """Removed members come back after the forced start, cannot reach the survivor, and form the old quorum."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Step 80 fences removed members that come back during a run. Test it killed, too late, without SSH, and per runtime."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 from pathlib import Path

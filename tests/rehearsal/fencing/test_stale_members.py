@@ -1,7 +1,5 @@
 """Hosts that were declared lost boot with their old data and etcd enabled, before or after the forced start."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """A member's data disk is not mounted after a boot, and an operator mounts it later."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Backup directories that cannot hold a reliable backup."""
 
-from __future__ import annotations
-
 from lab import Lab
 from tests.rehearsal.helpers.hazards import LOST, refused
 from tests.rehearsal.helpers.runbook_runs import broken

@@ -1,7 +1,5 @@
 """A member's data on two hosts or on the wrong host, and an etcd that is not a member."""
 
-from __future__ import annotations
-
 from lab import Lab, wait
 from tests.rehearsal.helpers.hazards import (
     assert_never_forced,

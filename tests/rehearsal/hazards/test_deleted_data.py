@@ -1,7 +1,5 @@
 """A data directory that was deleted or replaced while etcd was running."""
 
-from __future__ import annotations
-
 import pytest
 
 from lab import Lab, wait

@@ -1,7 +1,5 @@
 """Emptied hosts on which etcd starts by itself, and the clusters that they bootstrap."""
 
-from __future__ import annotations
-
 import json
 import random
 from collections.abc import Callable, Sequence

@@ -1,7 +1,5 @@
 """Two histories of one cluster, after a member was forced by hand."""
 
-from __future__ import annotations
-
 import pytest
 
 from lab import Lab

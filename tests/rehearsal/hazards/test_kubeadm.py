@@ -1,7 +1,5 @@
 """Emptied kubeadm nodes that boot again, and a node without certificates."""
 
-from __future__ import annotations
-
 import re
 import tarfile
 from pathlib import Path

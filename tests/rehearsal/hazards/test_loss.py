@@ -1,7 +1,5 @@
 """States that look like lost quorum but are not, and the reverse."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 from pathlib import Path

@@ -3,8 +3,6 @@
 In most tests no etcd is running, and etcd-0 lacks the last `LATER` writes, which etcd-1 and etcd-2 have.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Recovery from the original data after emptied hosts have bootstrapped a cluster under the old IDs."""
 
-from __future__ import annotations
-
 import json
 import tarfile
 from pathlib import Path

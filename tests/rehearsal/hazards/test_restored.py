@@ -3,8 +3,6 @@
 Up to etcd 3.4, the database of a restored cluster keeps listing the old members.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 import pytest

@@ -3,8 +3,6 @@
 etcd-1 and etcd-2 have lost their data. Without the cause under test, the recovery would proceed.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from datetime import timedelta
 

@@ -4,8 +4,6 @@ Each test builds its state on real hosts and checks the verdict, the output and 
 says otherwise, etcd-1 and etcd-2 have lost their data and etcd-0 would be the survivor.
 """
 
-from __future__ import annotations
-
 import re
 from datetime import timedelta
 from pathlib import Path

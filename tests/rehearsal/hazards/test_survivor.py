@@ -1,7 +1,5 @@
 """Data that must not become the new cluster."""
 
-from __future__ import annotations
-
 import base64
 import gzip
 import re

@@ -1,7 +1,5 @@
 """Members that were added with a wrong URL and have never started."""
 
-from __future__ import annotations
-
 import pytest
 
 from lab import Lab, wait

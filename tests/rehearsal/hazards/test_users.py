@@ -1,7 +1,5 @@
 """Clusters with etcd authentication enabled."""
 
-from __future__ import annotations
-
 import shlex
 import threading
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Give a lab an Ansible inventory, and read it back."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Make a plan for a later run to follow."""
 
-from __future__ import annotations
-
 import shutil
 from pathlib import Path
 

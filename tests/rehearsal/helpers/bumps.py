@@ -1,7 +1,5 @@
 """Lose writes that clients have seen, and judge the revision bump that follows."""
 
-from __future__ import annotations
-
 from lab import Lab
 from lab.load import Load, numbered_writes
 from tests.rehearsal.helpers.restores import put

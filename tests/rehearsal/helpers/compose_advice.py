@@ -1,7 +1,5 @@
 """Edit a Compose project, and read the advice about it."""
 
-from __future__ import annotations
-
 from tests.rehearsal.helpers.runbook_runs import Done
 
 AS_YAML = r"""settings=$(cat /proc/$(pidof etcd)/{environ,cmdline} | xargs -0 -n1 printf '%s\n' |

@@ -1,7 +1,5 @@
 """Run Requorum on a lab's host, without SSH."""
 
-from __future__ import annotations
-
 import json
 import re
 import shlex

@@ -1,7 +1,5 @@
 """What the rehearsals of the `data-only` runtime share. Each uses the inventory that `requorum init` writes."""
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Sequence
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Clients that keep using a degraded cluster."""
 
-from __future__ import annotations
-
 import json
 import time
 from pathlib import Path

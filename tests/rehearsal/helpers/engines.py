@@ -1,7 +1,5 @@
 """Break and judge a cluster that runs under Docker or Podman."""
 
-from __future__ import annotations
-
 import re
 
 from lab import Lab, compose, layout_files

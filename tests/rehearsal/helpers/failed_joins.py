@@ -1,7 +1,5 @@
 """Make a join fail, and judge its rollback."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from lab import Lab

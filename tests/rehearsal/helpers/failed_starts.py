@@ -1,7 +1,5 @@
 """Faults that keep a joiner's etcd from starting after its member has been added."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass
 

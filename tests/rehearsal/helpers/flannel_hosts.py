@@ -1,7 +1,5 @@
 """Read and judge Flannel on a lab's hosts."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from lab import Lab, flannel

@@ -7,8 +7,6 @@ Example:
         follow(past3, ask(past3, "recover"), "unit-masked")
 """
 
-from __future__ import annotations
-
 import re
 import shlex
 import sys

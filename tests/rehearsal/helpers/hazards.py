@@ -3,8 +3,6 @@
 Each test in `hazards/test_*.py` builds a state that looks like an ordinary loss of quorum, or hides one.
 """
 
-from __future__ import annotations
-
 import re
 import shlex
 from collections.abc import Callable, Iterable, Sequence

@@ -1,7 +1,5 @@
 """Break and judge a cluster that runs in containers or in static pods."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from contextlib import closing
 

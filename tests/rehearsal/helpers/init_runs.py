@@ -1,7 +1,5 @@
 """Run `requorum init` and the command that it prints."""
 
-from __future__ import annotations
-
 import shlex
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """Kill a run within a step."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from lab import Lab

@@ -1,7 +1,5 @@
 """Three servers of the fake k3s, their faults, and an operator who pastes what Requorum prints."""
 
-from __future__ import annotations
-
 import base64
 import os
 import re

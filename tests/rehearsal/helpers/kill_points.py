@@ -1,7 +1,5 @@
 """Kill a run at a chosen point."""
 
-from __future__ import annotations
-
 from lab import Lab
 from tests.rehearsal.helpers.sabotage import sabotaged
 

@@ -1,7 +1,5 @@
 """Interrupt a run in the middle of a change, and check its journal and reports."""
 
-from __future__ import annotations
-
 import json
 import os
 import signal

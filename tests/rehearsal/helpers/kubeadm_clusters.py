@@ -1,7 +1,5 @@
 """Load, watch and judge a lab's Kubernetes control plane, with the lab's own clients."""
 
-from __future__ import annotations
-
 import json
 import os
 import time

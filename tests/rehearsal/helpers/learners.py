@@ -1,7 +1,5 @@
 """Leave a learner in a member's Raft snapshot."""
 
-from __future__ import annotations
-
 from lab import Lab, wait
 from lab.writer import Write
 from tests.rehearsal.helpers.hazards import empty, healthy_with_writes, remove_member, start, write_conf

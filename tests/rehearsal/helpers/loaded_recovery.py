@@ -1,7 +1,5 @@
 """Lose the quorum while clients write, and recover it."""
 
-from __future__ import annotations
-
 import random
 import time
 from contextlib import closing

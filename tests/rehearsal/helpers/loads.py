@@ -1,7 +1,5 @@
 """The two kinds of load that rehearsals put on a cluster, and the errors that a client may see under it."""
 
-from __future__ import annotations
-
 import itertools
 import random
 from collections.abc import Iterable, Sequence

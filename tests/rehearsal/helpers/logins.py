@@ -1,7 +1,5 @@
 """Enable etcd's authentication in a lab, and judge a recovery that needs a login."""
 
-from __future__ import annotations
-
 import re
 import secrets
 import shlex

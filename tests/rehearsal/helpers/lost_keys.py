@@ -1,7 +1,5 @@
 """Prepare a lab for an undelete or a rescue."""
 
-from __future__ import annotations
-
 from contextlib import closing
 
 from lab import Lab

@@ -5,8 +5,6 @@ the current code is not repeated. So an interrupted session resumes, and several
 share the work.
 """
 
-from __future__ import annotations
-
 import ast
 import hashlib
 import json

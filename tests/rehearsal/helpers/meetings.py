@@ -1,7 +1,5 @@
 """Act on the hosts at a chosen moment of a run. Either the run waits for the test, or the test follows the journal."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager

@@ -3,8 +3,6 @@
 It must name an injected fault first, and must report no current fault once the cluster is healthy.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Callable, Iterable

@@ -1,7 +1,5 @@
 """The objects of a Kubernetes namespace, and requests for them."""
 
-from __future__ import annotations
-
 from contextlib import closing
 from typing import Any
 

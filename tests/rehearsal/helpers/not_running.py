@@ -1,7 +1,5 @@
 """Ways to keep a member that has its data from running, for `hazards/test_loss.py`."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from datetime import timedelta
 

@@ -1,7 +1,5 @@
 """Let removed members form their old quorum again."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from lab import Lab

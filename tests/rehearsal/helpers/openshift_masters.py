@@ -1,7 +1,5 @@
 """Read and judge the fake OpenShift masters of a lab."""
 
-from __future__ import annotations
-
 import json
 
 from lab import Lab, masters

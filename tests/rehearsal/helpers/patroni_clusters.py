@@ -1,7 +1,5 @@
 """Run Debian's Patroni and PostgreSQL on a lab's hosts, each with a client that keeps trying to commit rows there."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from itertools import combinations, groupby
 

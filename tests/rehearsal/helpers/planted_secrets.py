@@ -1,7 +1,5 @@
 """Plant secrets on a lab's hosts, and search a run's records for them."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Simulate power losses, and work out from the remaining members' own files what a recovery must preserve."""
 
-from __future__ import annotations
-
 import random
 import re
 import shutil

@@ -1,7 +1,5 @@
 """Fill a cluster's quota, and judge the repair."""
 
-from __future__ import annotations
-
 from contextlib import closing
 
 from lab import Lab, LabError, wait

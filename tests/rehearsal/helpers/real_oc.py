@@ -1,7 +1,5 @@
 """Run the probes for OpenShift's masters with a real oc 4, against the real API server of a Kubernetes lab."""
 
-from __future__ import annotations
-
 import shutil
 
 from lab import Lab, binaries, kubernetes

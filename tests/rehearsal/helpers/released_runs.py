@@ -5,8 +5,6 @@ Example:
     assert run(lab).summary["recovery"] == killed.folder.name
 """
 
-from __future__ import annotations
-
 import json
 import re
 import shutil

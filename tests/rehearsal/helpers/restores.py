@@ -1,7 +1,5 @@
 """Take a backup of a lab, lose every member, and judge the restored cluster with the lab's own client."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 import sys

@@ -3,8 +3,6 @@
 A lab is really broken the first time a test asks for a given state. Later tests restore that state from a saved copy.
 """
 
-from __future__ import annotations
-
 import base64
 import json
 import os

@@ -4,8 +4,6 @@ Each round breaks the lab, sabotages a run at one point, and repeats the command
 undisturbed run: the same survivor, every acknowledged write, and no leftovers.
 """
 
-from __future__ import annotations
-
 import re
 import shutil
 import subprocess

@@ -25,8 +25,6 @@ The plugin reports its progress by creating files in DIRECTORY:
 - cut: the connection was cut. The content says whether the exit code had already arrived.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import re

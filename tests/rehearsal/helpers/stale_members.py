@@ -1,7 +1,5 @@
 """Bring removed members back with their old data, and judge what becomes of them."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 from pathlib import Path

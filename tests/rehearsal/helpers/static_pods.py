@@ -1,7 +1,5 @@
 """Observe etcd's static pod, and set the timers of the fake node service."""
 
-from __future__ import annotations
-
 from lab import Lab, pods
 from lab.spec import Host
 

@@ -1,7 +1,5 @@
 """Helpers for hazards/test_surroundings.py: inventories, host keys, recovery markers and sudo users."""
 
-from __future__ import annotations
-
 import base64
 import hashlib
 import re

@@ -4,8 +4,6 @@ Each test marked `system("SCENARIO")` appends one line to the file named by REQU
 the current code is not repeated, so an interrupted session resumes. The table shows the latest result of each test.
 """
 
-from __future__ import annotations
-
 import hashlib
 import json
 import os

@@ -1,7 +1,5 @@
 """Damage a page of a member's database."""
 
-from __future__ import annotations
-
 from lab import Lab, wait
 from tests.rehearsal.helpers.hazards import start, stop
 

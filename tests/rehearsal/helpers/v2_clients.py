@@ -1,7 +1,5 @@
 """Use the v2 API as Flannel and older applications do (keys, directories, TTLs), and read what members serve."""
 
-from __future__ import annotations
-
 import json
 import threading
 from collections.abc import Mapping, Sequence

@@ -1,7 +1,5 @@
 """Let a witness judge every run that may change a lab with a past. `lab.witness.judge` has its rules."""
 
-from __future__ import annotations
-
 import subprocess
 from collections.abc import Callable, Sequence
 

@@ -1,7 +1,5 @@
 """Run Requorum on a lab host itself, with `connection: local` and without sshd."""
 
-from __future__ import annotations
-
 from lab import Lab
 from tests.rehearsal.conftest import Labs
 from tests.rehearsal.helpers.consoles import Console

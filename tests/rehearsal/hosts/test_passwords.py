@@ -1,7 +1,5 @@
 """Password login and sudo passwords, with the real sshd, PAM and sudo, on hardened hosts."""
 
-from __future__ import annotations
-
 import base64
 import tarfile
 from pathlib import Path

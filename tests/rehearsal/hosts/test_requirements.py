@@ -1,7 +1,5 @@
 """Hosts with new disks and few programs: what is lacking is repaired, replaced by a fallback, or found before any change."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from lab import Lab, wait

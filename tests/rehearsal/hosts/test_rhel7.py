@@ -1,7 +1,5 @@
 """The commands work on hosts that behave as RHEL 7 does. `lab.rhel7` says which programs are real."""
 
-from __future__ import annotations
-
 import subprocess
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """A forced start, by a run or by hand, is interrupted before its election. Other hosts then come back."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """A run is interrupted in the middle of a change. An immediate rerun has the same result as an undisturbed run."""
 
-from __future__ import annotations
-
 import itertools
 from collections.abc import Callable
 from pathlib import Path, PurePosixPath

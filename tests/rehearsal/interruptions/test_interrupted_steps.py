@@ -1,7 +1,5 @@
 """Kill runs in steps that the kill matrix does not reach: those for a cluster with quorum, and for static pods."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from pathlib import Path
 

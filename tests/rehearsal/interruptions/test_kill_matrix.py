@@ -1,7 +1,5 @@
 """Inject a fault at every command of a recovery. A rerun must have the same result as an undisturbed run."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from functools import partial
 from pathlib import Path

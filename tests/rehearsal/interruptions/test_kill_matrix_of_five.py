@@ -4,8 +4,6 @@ In the main matrix only one host has data, so the survivor is always the same. H
 while etcd-4 is behind and running. A rerun that chose again, based on what the first run left, could pick the wrong one.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from pathlib import Path
 

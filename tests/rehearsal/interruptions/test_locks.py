@@ -1,7 +1,5 @@
 """Only one run at a time changes a cluster's hosts, from whichever control node. A killed run does not block the next."""
 
-from __future__ import annotations
-
 import getpass
 import os
 import pty

@@ -1,7 +1,5 @@
 """A real API server stores objects, and accepts them again from `requorum get -w yaml`."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """An operator pastes Requorum's commands on three k3s servers. etcd is real, and k3s is a fake (lab/standins/k3s.py)."""
 
-from __future__ import annotations
-
 import base64
 from functools import partial
 from pathlib import Path

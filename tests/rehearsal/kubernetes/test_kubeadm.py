@@ -3,8 +3,6 @@
 The last host survives. Emptied, the first host bootstraps a cluster of one with the old IDs, and the second keeps crashing.
 """
 
-from __future__ import annotations
-
 import copy
 import time
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Rebuild a kubeadm control plane on new nodes from an encrypted backup, with the commands of the guide to a lost site."""
 
-from __future__ import annotations
-
 import base64
 import gzip
 import json

@@ -1,7 +1,5 @@
 """Recover the external etcd of a real kubeadm control plane: three members as systemd services, and two masters."""
 
-from __future__ import annotations
-
 from contextlib import closing
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Let the real garbage collector follow a deletion, and undo it with the command that `history` prints."""
 
-from __future__ import annotations
-
 import json
 import shlex
 import sys

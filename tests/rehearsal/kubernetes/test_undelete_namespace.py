@@ -1,7 +1,5 @@
 """Bring a deleted namespace back into a running control plane, with its real controllers and garbage collector."""
 
-from __future__ import annotations
-
 import base64
 import json
 import os

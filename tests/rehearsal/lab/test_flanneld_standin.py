@@ -1,7 +1,5 @@
 """Verify that the fake flanneld behaves like the real one, including its failures. It runs against a real etcd."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 import pytest

@@ -1,7 +1,5 @@
 """Test the lab itself, on running hosts."""
 
-from __future__ import annotations
-
 import os
 import re
 import signal

@@ -1,7 +1,5 @@
 """The lab's own commands work in the topologies `compose` and `podman`."""
 
-from __future__ import annotations
-
 import pytest
 
 from lab import Lab, checksums, saved

@@ -1,7 +1,5 @@
 """The fake k3s has the traps of the real one, so that wrong advice fails in test_k3s.py."""
 
-from __future__ import annotations
-
 import pytest
 
 from lab import k3s

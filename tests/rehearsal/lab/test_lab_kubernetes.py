@@ -1,7 +1,5 @@
 """Test the lab's Kubernetes itself, on running hosts."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from contextlib import closing
 

@@ -1,7 +1,5 @@
 """The cluster with a past has what `lab.past` promises, and every topology with a past is recovered under the witness."""
 
-from __future__ import annotations
-
 from contextlib import closing
 
 import pytest

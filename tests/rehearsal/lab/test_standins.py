@@ -1,7 +1,5 @@
 """Verify that the fake OpenShift components behave like the real ones, including their failures. They use a real etcd."""
 
-from __future__ import annotations
-
 import json
 import shlex
 from collections.abc import Callable

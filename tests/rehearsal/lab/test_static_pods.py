@@ -1,7 +1,5 @@
 """Verify that the fake static pods behave like real ones, including their failures. They run a real etcd on masters."""
 
-from __future__ import annotations
-
 import json
 import time
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """The witness objects to the harm that release 0.7.0 does to a cluster with a past, and not to today's code."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from base64 import b64encode

@@ -1,7 +1,5 @@
 """The states that only Docker Compose has: no container, a stopped Docker, and a forced container that is left over."""
 
-from __future__ import annotations
-
 import pytest
 
 from lab import Lab, compose, layouts

@@ -1,7 +1,5 @@
 """etcd beside its application in a Compose project, without a published port. The container's own etcdctl judges."""
 
-from __future__ import annotations
-
 import re
 import shlex
 import shutil

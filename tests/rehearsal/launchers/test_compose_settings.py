@@ -1,7 +1,5 @@
 """The real Compose agrees with how Requorum reads and edits a project, and unusual volumes and ports are followed."""
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Mapping
 from pathlib import Path

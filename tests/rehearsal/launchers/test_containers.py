@@ -1,7 +1,5 @@
 """etcd in a container of real Docker: the lab's unit, and what Docker does behind the back of systemd."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 import pytest

@@ -1,7 +1,5 @@
 """Every procedure works under a plain `docker run` and under supervisord, where Requorum changes only data."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

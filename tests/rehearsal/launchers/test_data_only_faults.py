@@ -1,7 +1,5 @@
 """A recovery that changes only data withstands kills, reboots, power losses, and commands that do not do their job."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

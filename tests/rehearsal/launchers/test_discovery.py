@@ -1,7 +1,5 @@
 """Discovery under real systemd, on hosts that run a second etcd. test_layouts.py covers the sources of settings."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from lab import Lab

@@ -1,7 +1,5 @@
 """Under runit, nothing shows the settings of an emptied host until a recovery has started its etcd once."""
 
-from __future__ import annotations
-
 import pytest
 
 from lab import runit, wait

@@ -1,7 +1,5 @@
 """Every procedure works under Docker Compose and Podman. The three hosts of each lab are configured differently."""
 
-from __future__ import annotations
-
 import re
 import shlex
 from pathlib import Path

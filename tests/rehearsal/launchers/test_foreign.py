@@ -1,7 +1,5 @@
 """Containers that Requorum cannot recover are named by every command, with real Docker and Podman."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from lab import Lab, compose

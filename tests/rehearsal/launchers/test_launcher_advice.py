@@ -1,7 +1,5 @@
 """Follow the advice that depends on the launcher: under systemd, under Compose, and on a kubeadm static pod."""
 
-from __future__ import annotations
-
 import base64
 import re
 import shlex

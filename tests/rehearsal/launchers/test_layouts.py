@@ -1,7 +1,5 @@
 """A recovery works wherever etcd's unit, programs and settings are, and changes only the settings that it must."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 

@@ -1,7 +1,5 @@
 """An operator or a playbook has moved static pod manifests, before a recovery or during one."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from lab import Lab, masters, pods

@@ -1,7 +1,5 @@
 """What is particular to Podman. `test_engines.py` rehearses the procedures."""
 
-from __future__ import annotations
-
 import pytest
 
 from lab import Lab, images

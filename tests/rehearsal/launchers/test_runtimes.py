@@ -1,7 +1,5 @@
 """Recover from a loss of quorum in every topology, with every etcd version."""
 
-from __future__ import annotations
-
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from pathlib import Path

@@ -1,7 +1,5 @@
 """`--abort` rolls back an unfinished recovery until the point of no return. Checksums verify that the hosts are restored."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 from pathlib import Path

@@ -1,7 +1,5 @@
 """A survivor's etcd is running but may not start at boot. The recovery enables it or warns, and no step fails."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 import pytest

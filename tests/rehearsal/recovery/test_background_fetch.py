@@ -1,7 +1,5 @@
 """A database that is large enough for the OpenSSH client is fetched while the recovery goes on."""
 
-from __future__ import annotations
-
 import re
 import subprocess
 import sys

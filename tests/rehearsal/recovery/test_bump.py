@@ -1,7 +1,5 @@
 """After a revision bump, a real watcher that had seen a higher revision gets "compacted", and no write is lost."""
 
-from __future__ import annotations
-
 from itertools import product
 from pathlib import Path
 

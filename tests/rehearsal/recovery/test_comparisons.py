@@ -1,7 +1,5 @@
 """A database that is too large to fetch quickly is compared by hashes, on its host."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

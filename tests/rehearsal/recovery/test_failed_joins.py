@@ -1,7 +1,5 @@
 """A host fails to join the recovered cluster. The runbook rolls the join back by itself."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

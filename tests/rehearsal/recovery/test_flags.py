@@ -1,7 +1,5 @@
 """The command that a refusal prints continues, and a killed run is resumed without its flags."""
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Callable
 

@@ -1,7 +1,5 @@
 """Where a variable cannot force etcd, files under /run do. A reboot removes them, and the fence then holds."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 import pytest

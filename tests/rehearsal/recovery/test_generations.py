@@ -1,7 +1,5 @@
 """Recovery behaviour that depends on the etcd version: 3.3, 3.4 and 3.5 (Debian 11 to 13)."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """`keep_tail` decides whether the survivor's uncommitted WAL entries are kept. The result matches what the run reports."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

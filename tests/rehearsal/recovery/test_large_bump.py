@@ -1,7 +1,5 @@
 """The usual Kubernetes recovery: the database is large, so the survivor's copy is forced and bumped in the background."""
 
-from __future__ import annotations
-
 import json
 import random
 import time

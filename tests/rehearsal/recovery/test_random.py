@@ -1,7 +1,5 @@
 """Rehearse two fixed seeds of `python -m lab rehearse --random`."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 

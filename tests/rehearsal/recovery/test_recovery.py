@@ -1,7 +1,5 @@
 """Quorum is lost on lab hosts, and one command recovers the cluster with every acknowledged write."""
 
-from __future__ import annotations
-
 import re
 import shlex
 from collections.abc import Callable

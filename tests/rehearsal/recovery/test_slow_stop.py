@@ -1,7 +1,5 @@
 """A survivor that was the leader when its peers lost power hangs on shutdown. The run must not wait for it."""
 
-from __future__ import annotations
-
 from datetime import datetime
 from pathlib import Path
 

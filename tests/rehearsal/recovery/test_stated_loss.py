@@ -1,7 +1,5 @@
 """Lose the quorum while the witness creates, changes and deletes keys. It then judges what the run says about the loss."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, contextmanager
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """The forced process leads the joins, and is restarted while the other members accept writes."""
 
-from __future__ import annotations
-
 from contextlib import ExitStack
 from itertools import pairwise
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Data that etcd's own tools misreport, and tools that fail, do not keep a cluster down."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from lab import Lab, wait

@@ -1,7 +1,5 @@
 """Clusters with both v2 and v3 data. The v2 store is backed up and verified, and every key survives the recovery."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from pathlib import Path
 

@@ -3,8 +3,6 @@
 A WAL on its own disk inside the data directory cannot be moved aside, so its host is left out.
 """
 
-from __future__ import annotations
-
 import re
 
 from lab import Lab

@@ -1,7 +1,5 @@
 """Clients write before, during and after the loss and the recovery. Every write in the survivor's WAL must be kept."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from pathlib import Path
 

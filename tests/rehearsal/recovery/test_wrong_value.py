@@ -1,7 +1,5 @@
 """A value in the survivor's database differs from its WAL, and the data is too large to inspect during the outage."""
 
-from __future__ import annotations
-
 import random
 
 from requorum.hosts.survey.damage import SMALL_BYTES

@@ -1,7 +1,5 @@
 """Compatibility with each release as it is in git: what it stored or began can still be used."""
 
-from __future__ import annotations
-
 import subprocess
 from collections.abc import Callable
 from datetime import timedelta

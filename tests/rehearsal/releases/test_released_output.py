@@ -1,7 +1,5 @@
 """A release and today's code run the same commands on the same data. What scripts read in the output must remain."""
 
-from __future__ import annotations
-
 import shutil
 from collections.abc import Iterator
 from pathlib import Path

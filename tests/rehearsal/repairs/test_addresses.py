@@ -1,7 +1,5 @@
 """Hosts get other addresses on the lab's bridge. The cluster is recovered onto those, with every write."""
 
-from __future__ import annotations
-
 import copy
 from collections.abc import Callable, Sequence
 from dataclasses import astuple, replace

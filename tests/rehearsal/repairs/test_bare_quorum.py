@@ -1,7 +1,5 @@
 """Two of three members are running, and a repair has to restart them. The third must be back first."""
 
-from __future__ import annotations
-
 import json
 import random
 import time

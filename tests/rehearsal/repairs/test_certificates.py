@@ -1,7 +1,5 @@
 """A new host gets certificates like the installer's. A joining host with unusable certificates is refused."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """The CORRUPT alarm together with a full quota or a lost quorum."""
 
-from __future__ import annotations
-
 from contextlib import closing
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """The cluster has quorum but has lost a member. It is removed and added again under load, and no write fails."""
 
-from __future__ import annotations
-
 import base64
 import html
 import re

@@ -1,7 +1,5 @@
 """Repair a cluster whose database has reached its quota, and raise the quota."""
 
-from __future__ import annotations
-
 import random
 import re
 from contextlib import closing

@@ -1,7 +1,5 @@
 """The operator has forced or restored members by hand, and Requorum rebuilds one cluster."""
 
-from __future__ import annotations
-
 import tarfile
 from collections.abc import Callable
 from contextlib import closing

@@ -1,7 +1,5 @@
 """Replace members that crash on their data, differ from the others, or are named with --replace."""
 
-from __future__ import annotations
-
 from lab import Lab, wait
 from lab.kubelet import MANIFESTS
 from tests.rehearsal.conftest import Labs

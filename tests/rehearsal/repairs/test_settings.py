@@ -1,7 +1,5 @@
 """Correct a request limit in which the members differ."""
 
-from __future__ import annotations
-
 from tests.rehearsal.conftest import Labs
 from tests.rehearsal.helpers.quotas import assert_complete, assert_repaired
 from tests.rehearsal.helpers.runbook_runs import assert_outcome, run

@@ -1,7 +1,5 @@
 """Stopped members are started with the data that they have."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from itertools import permutations
 

@@ -1,7 +1,5 @@
 """Expired or wrong certificates are replaced: beside a quorum, in one that cannot be queried, and without one."""
 
-from __future__ import annotations
-
 import subprocess
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager

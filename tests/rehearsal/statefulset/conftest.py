@@ -3,8 +3,6 @@
 Set REQUORUM_STATEFULSET_LAB to the name of a running lab to use that one. It is never restarted or taken down.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack

@@ -1,7 +1,5 @@
 """Cause the outages of a StatefulSet that several rehearsals begin with."""
 
-from __future__ import annotations
-
 from functools import partial
 
 from lab import wait

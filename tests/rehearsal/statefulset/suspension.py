@@ -1,7 +1,5 @@
 """A pytest plugin that suspends a run before a step. The steps around it may be too short to catch in the journal."""
 
-from __future__ import annotations
-
 import os
 import signal
 

@@ -1,7 +1,5 @@
 """A recovery of a StatefulSet is killed, rolled back, or disturbed by others."""
 
-from __future__ import annotations
-
 import os
 import re
 import signal

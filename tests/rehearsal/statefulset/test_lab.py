@@ -1,7 +1,5 @@
 """The lab's StatefulSets, faults and fakes do what the other rehearsals rely on. Requorum does not run here."""
 
-from __future__ import annotations
-
 import shutil
 from collections.abc import Callable
 

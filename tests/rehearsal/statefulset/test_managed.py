@@ -1,7 +1,5 @@
 """A rebuild as on a managed cluster: with limits, a quota, a login plugin and an API server that often fails."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

@@ -1,7 +1,5 @@
 """Causes outside etcd are named, and the data is left alone."""
 
-from __future__ import annotations
-
 import json
 from contextlib import suppress
 

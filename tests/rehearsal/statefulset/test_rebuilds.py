@@ -1,7 +1,5 @@
 """Rebuilds of a StatefulSet from its volumes or from a snapshot."""
 
-from __future__ import annotations
-
 import shutil
 from contextlib import closing
 

@@ -1,7 +1,5 @@
 """The replacement and the rebuild that every CI run rehearses."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

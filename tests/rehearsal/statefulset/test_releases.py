@@ -1,7 +1,5 @@
 """Today's code finishes or rolls back what a release began on a StatefulSet."""
 
-from __future__ import annotations
-
 import copy
 import json
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Repairs of a StatefulSet that has quorum, or only has to start."""
 
-from __future__ import annotations
-
 import os
 import re
 from contextlib import closing, suppress

@@ -1,7 +1,5 @@
 """The safeguards that a StatefulSet shares with hosts. Patroni's REST API is a fake, which runs in a pod."""
 
-from __future__ import annotations
-
 import base64
 import json
 from datetime import UTC, datetime, timedelta

@@ -1,7 +1,5 @@
 """A slow member and a filling quota are noticed in a StatefulSet, however its metrics can be read."""
 
-from __future__ import annotations
-
 import json
 import re
 import shlex

@@ -1,7 +1,5 @@
 """Lost nodes, and the placement of new claims."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

@@ -1,7 +1,5 @@
 """Find a deletion in a StatefulSet and undo it. The image has no shell, and etcd asks for a password."""
 
-from __future__ import annotations
-
 import base64
 import itertools
 import re

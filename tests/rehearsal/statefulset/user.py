@@ -1,7 +1,5 @@
 """Run Requorum on a StatefulSet as a user with a namespaced Role, and judge the result with etcd and Kubernetes."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

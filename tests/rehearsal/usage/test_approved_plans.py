@@ -1,7 +1,5 @@
 """A recovery under an approved plan: it is refused if something relevant has changed, and only then."""
 
-from __future__ import annotations
-
 import signal
 import subprocess
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """JSON documents and metrics from a healthy cluster to its recovery. The real promtool judges the metrics."""
 
-from __future__ import annotations
-
 import os
 import pty
 import shutil

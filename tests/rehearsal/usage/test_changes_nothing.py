@@ -1,7 +1,5 @@
 """Read-only modes and refused runs change no file, process or member, in any state of the cluster."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from pathlib import Path
 

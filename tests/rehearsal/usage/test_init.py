@@ -1,7 +1,5 @@
 """`requorum init` on a cluster without quorum, followed by the command that it prints."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from lab import checksums

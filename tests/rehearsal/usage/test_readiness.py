@@ -1,7 +1,5 @@
 """`--preconditions` on a healthy cluster finds what would stop a recovery, and the checks report what they could not read."""
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 from collections.abc import Callable

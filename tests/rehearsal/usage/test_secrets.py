@@ -1,7 +1,5 @@
 """Plant secrets under arbitrary names wherever Requorum reads, and find none of them in what its runs leave behind."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from pathlib import Path
 

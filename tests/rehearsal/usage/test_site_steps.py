@@ -1,7 +1,5 @@
 """The example of docs/guides/extend.md, run as a new user would run it."""
 
-from __future__ import annotations
-
 import re
 import shlex
 import subprocess

@@ -1,7 +1,5 @@
 """A cluster that is slow or nearly full is noticed, its cause is named, and no member is given up for it."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from contextlib import ExitStack, closing, contextmanager

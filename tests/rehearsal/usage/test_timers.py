@@ -1,7 +1,5 @@
 """The commands and units of docs/guides/prepare.md, under the systemd of a lab host that acts as the control node."""
 
-from __future__ import annotations
-
 import re
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """Fixtures for the tests of the report model."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Realistic journals with a fixed clock: a recovery, a refusal, an interruption and hostile output."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from datetime import UTC, datetime, timedelta
 from pathlib import Path

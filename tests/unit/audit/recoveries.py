@@ -1,7 +1,5 @@
 """Made-up journals with the IDs of shipped steps, for the tests of the timeline and of recoveries in several runs."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from datetime import timedelta
 from pathlib import Path

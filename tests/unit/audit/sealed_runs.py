@@ -1,7 +1,5 @@
 """Run directories with a real backup, reports and seal, and throwaway SSH keys."""
 
-from __future__ import annotations
-
 import hashlib
 import json
 import subprocess

@@ -1,7 +1,5 @@
 """The stable text of a change, and planned against done."""
 
-from __future__ import annotations
-
 import pytest
 
 from requorum.audit.journal.records import (

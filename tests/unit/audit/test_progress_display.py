@@ -1,7 +1,5 @@
 """The figures of long work, and how they reach a log and a terminal."""
 
-from __future__ import annotations
-
 import io
 
 import pytest

@@ -1,7 +1,5 @@
 """`check --keep` removes old checks and nothing else."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import get_args
 

@@ -1,7 +1,5 @@
 """How the benchmarks turn their observations into figures."""
 
-from __future__ import annotations
-
 import argparse
 from dataclasses import replace
 

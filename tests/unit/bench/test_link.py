@@ -1,7 +1,5 @@
 """The benchmarks' link counts what crosses it."""
 
-from __future__ import annotations
-
 import argparse
 import socket
 import time

@@ -1,7 +1,5 @@
 """How the benchmark of every command orders its runs, compares them, and publishes them."""
 
-from __future__ import annotations
-
 import json
 from argparse import Namespace
 from collections.abc import Callable

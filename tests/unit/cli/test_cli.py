@@ -1,7 +1,5 @@
 """The `requorum` command: what it passes to pytest, its own errors, its help and its completion."""
 
-from __future__ import annotations
-
 import os
 import shlex
 import subprocess

@@ -1,7 +1,5 @@
 """`requorum explain`."""
 
-from __future__ import annotations
-
 import json
 import re
 import subprocess

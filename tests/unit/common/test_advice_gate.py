@@ -1,7 +1,5 @@
 """Advice gives up a member or its data only with evidence."""
 
-from __future__ import annotations
-
 import pickle
 from types import SimpleNamespace
 

@@ -1,7 +1,5 @@
 """The table of consent, stated a second time: a row that is weakened fails here."""
 
-from __future__ import annotations
-
 import ast
 from dataclasses import replace
 from itertools import combinations

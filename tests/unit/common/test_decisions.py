@@ -3,8 +3,6 @@
 The survey is a fake. The diagnosis and the markers are real.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import dataclass, replace
 from pathlib import Path

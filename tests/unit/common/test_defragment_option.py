@@ -1,7 +1,5 @@
 """--defragment is a usage error where it cannot apply."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 
 import pytest

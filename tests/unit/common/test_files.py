@@ -1,7 +1,5 @@
 """The atomic writer, which every complete file on the control node goes through."""
 
-from __future__ import annotations
-
 import errno
 import os
 import stat

@@ -1,7 +1,5 @@
 """--renew-certificates is a usage error where it cannot apply."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 
 import pytest

@@ -1,7 +1,5 @@
 """Values reach a script as they are, and its comments stay behind."""
 
-from __future__ import annotations
-
 import subprocess
 
 import pytest

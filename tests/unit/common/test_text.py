@@ -1,7 +1,5 @@
 """Lists and tables. Plans store some of these texts, so they must not change."""
 
-from __future__ import annotations
-
 import pytest
 
 from requorum.common.text import abridge, align, name_some

@@ -4,8 +4,6 @@ interface.json has the part of this list that the manual of 0.9.0 shows. Remove 
 upgrade step in the changelog.
 """
 
-from __future__ import annotations
-
 import argparse
 import dataclasses
 import enum

@@ -1,7 +1,5 @@
 """Compare what a release has stored with what today's code reads."""
 
-from __future__ import annotations
-
 from typing import Any
 
 

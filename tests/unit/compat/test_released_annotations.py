@@ -1,7 +1,5 @@
 """Today's code reads the annotations and labels that a release has left on a StatefulSet and its pods."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """Today's code reads what a release has recorded in a backup about a loss of data."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """The commands, options, keys, codes and names that the manual of 0.9.0 shows still exist."""
 
-from __future__ import annotations
-
 import json
 import re
 from pathlib import Path

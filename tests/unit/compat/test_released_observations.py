@@ -1,7 +1,5 @@
 """Today's code reads what a release has left on a host with the data-only runtime."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """Read the steps of the runbook and the checks."""
 
-from __future__ import annotations
-
 from importlib import import_module
 from pathlib import Path
 from types import ModuleType

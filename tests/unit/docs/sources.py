@@ -1,7 +1,5 @@
 """The sources that the documentation is compared with."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

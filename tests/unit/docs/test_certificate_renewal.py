@@ -1,7 +1,5 @@
 """The commands of docs/guides/certificates.md that renew what has ended, on a CA as the installer leaves it."""
 
-from __future__ import annotations
-
 import re
 from datetime import UTC, datetime, timedelta
 from pathlib import Path

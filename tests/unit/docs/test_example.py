@@ -1,7 +1,5 @@
 """The commands of examples/README.md work on the recorded example, which is small and contains nothing private."""
 
-from __future__ import annotations
-
 import json
 import re
 import shutil

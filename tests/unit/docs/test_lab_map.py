@@ -1,7 +1,5 @@
 """The map of the lab agrees with the lab's files."""
 
-from __future__ import annotations
-
 import re
 
 from tests.unit.docs.sources import PROJECT

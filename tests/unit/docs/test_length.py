@@ -1,7 +1,5 @@
 """The manual for operators stays short."""
 
-from __future__ import annotations
-
 from tests.unit.docs.sources import PROJECT
 
 MAX_WORDS = 32_000

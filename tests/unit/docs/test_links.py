@@ -1,7 +1,5 @@
 """The documentation refers only to files that exist."""
 
-from __future__ import annotations
-
 import re
 
 from tests.unit.docs.sources import PROJECT, SOURCE, anchors

@@ -5,8 +5,6 @@ To copy the screens into it again: python -m tests.unit.docs.test_outage_guide
 A comment above each console block names its screen, as `screen:CASE:COMMAND`. A further part names the first row to show.
 """
 
-from __future__ import annotations
-
 import re
 import subprocess
 import sys

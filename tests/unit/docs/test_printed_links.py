@@ -1,7 +1,5 @@
 """The links that Requorum prints lead to an operator's page."""
 
-from __future__ import annotations
-
 import ast
 import posixpath
 import re

@@ -1,7 +1,5 @@
 """What the README quotes from the runbook and from the benchmark is up to date."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

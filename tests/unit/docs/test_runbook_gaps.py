@@ -3,8 +3,6 @@
 To regenerate the comments: python -m tests.unit.docs.test_runbook_gaps
 """
 
-from __future__ import annotations
-
 import ast
 import re
 import textwrap

@@ -1,7 +1,5 @@
 """runbook/README.md shows the steps that an ordinary recovery runs, and the numbered files hold exactly those."""
 
-from __future__ import annotations
-
 import re
 from dataclasses import replace
 from pathlib import Path

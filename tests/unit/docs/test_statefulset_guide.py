@@ -1,7 +1,5 @@
 """The guide for StatefulSets agrees with the code and with the lab."""
 
-from __future__ import annotations
-
 import re
 from itertools import product
 from pathlib import Path

@@ -3,8 +3,6 @@
 To regenerate its table: python -m tests.unit.docs.test_step_table
 """
 
-from __future__ import annotations
-
 import inspect
 import os
 import re

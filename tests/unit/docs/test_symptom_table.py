@@ -3,8 +3,6 @@
 To regenerate it: python -m tests.unit.docs.test_symptom_table
 """
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Compose projects, each with the edit that it must get. A rehearsal gives the same ones to the real Compose."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 
 from requorum.etcd.config.compose.project import Project

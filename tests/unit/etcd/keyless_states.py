@@ -1,7 +1,5 @@
 """Build the users, roles and leases of a database."""
 
-from __future__ import annotations
-
 from requorum.etcd.storage.auth_store import AuthStore, User
 from requorum.etcd.storage.keyless import Keyless
 

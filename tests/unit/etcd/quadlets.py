@@ -1,7 +1,5 @@
 """A Quadlet file, and the unit that is generated from it."""
 
-from __future__ import annotations
-
 from requorum.etcd.config.model import EtcdConfig
 from requorum.etcd.config.unit import UnitSource
 from tests.unit.etcd.units import IMAGE, variables

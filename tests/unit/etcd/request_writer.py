@@ -1,7 +1,5 @@
 """Encode WAL entries as etcd does (raft_internal.proto, rpc.proto)."""
 
-from __future__ import annotations
-
 from requorum.etcd.storage.wal.log import Entry
 from tests.unit.etcd.wal_writer import number
 

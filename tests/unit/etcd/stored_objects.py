@@ -1,7 +1,5 @@
 """Kubernetes objects as etcd stores them."""
 
-from __future__ import annotations
-
 import json
 
 ENCRYPTED = b"k8s:enc:aescbc:v1:key:\xff\x00"

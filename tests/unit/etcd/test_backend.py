@@ -1,7 +1,5 @@
 """Reading recorded databases, intact and damaged, both locally and by byte ranges."""
 
-from __future__ import annotations
-
 import hashlib
 import json
 import random

@@ -1,7 +1,5 @@
 """Telling a freshly bootstrapped WAL from one that contains client writes."""
 
-from __future__ import annotations
-
 from datetime import UTC, datetime
 
 import pytest

@@ -1,7 +1,5 @@
 """The decision whether to bump the revision, and the amount."""
 
-from __future__ import annotations
-
 from datetime import UTC, datetime, timedelta
 from typing import Any
 

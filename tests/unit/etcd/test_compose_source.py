@@ -1,7 +1,5 @@
 """The settings of a Compose service are found, and edited where no other setting or service is affected."""
 
-from __future__ import annotations
-
 import pytest
 
 from requorum.common.parsing.file_secrets import redact_file

@@ -1,7 +1,5 @@
 """`EtcdConfig` works with any `ConfigSource`, shown with one that is not an environment file."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from requorum.etcd.config.model import ConfigSource, EtcdConfig, Setting

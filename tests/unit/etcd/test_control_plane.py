@@ -1,7 +1,5 @@
 """What a WAL shows about users' writes to a new Kubernetes cluster, and about votes without data."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

@@ -1,7 +1,5 @@
 """What a member's WAL and database show in combination."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """The environment file: parsing and editing."""
 
-from __future__ import annotations
-
 import subprocess
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Where two WALs part, and the vote of a member that has lost its data."""
 
-from __future__ import annotations
-
 import pytest
 
 from requorum.etcd.storage.protobuf import encode, encode_field

@@ -1,7 +1,5 @@
 """Run the fuzz targets on seeded mutations, without atheris. `REQUORUM_SEED` selects other mutations."""
 
-from __future__ import annotations
-
 import os
 import random
 import resource

@@ -1,7 +1,5 @@
 """The hard state record, the only one that Requorum appends to a WAL, reads like one of etcd's own."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """The digests of a real member's database, with and without the rest of its WAL."""
 
-from __future__ import annotations
-
 import pytest
 
 from requorum.etcd.storage.backend import read_image

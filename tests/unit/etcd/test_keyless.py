@@ -1,7 +1,5 @@
 """Users, roles and leases count as data, but the ordinary coming and going of leases raises no alarm."""
 
-from __future__ import annotations
-
 import pytest
 
 from requorum.etcd.storage.backend import serve_image

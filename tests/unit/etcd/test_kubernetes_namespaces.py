@@ -1,7 +1,5 @@
 """Which keys bring a namespace back, and in which order. A rehearsal covers the values of a real API server."""
 
-from __future__ import annotations
-
 import pytest
 
 from requorum.etcd.storage import kubernetes_namespaces as namespaces

@@ -1,7 +1,5 @@
 """The last committed renewal of a Kubernetes lease tells when a WAL was last up to date."""
 
-from __future__ import annotations
-
 from unittest.mock import Mock
 
 from requorum.etcd.storage.bootstrap import BootstrapDetector

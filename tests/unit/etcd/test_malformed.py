@@ -1,7 +1,5 @@
 """Malformed files that have caused a traceback, a hang or a huge allocation. `tests/fuzz` searches for more."""
 
-from __future__ import annotations
-
 import struct
 import time
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Reading and editing the settings in kubeadm's manifest."""
 
-from __future__ import annotations
-
 import json
 import random
 import subprocess

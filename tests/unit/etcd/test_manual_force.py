@@ -1,7 +1,5 @@
 """The operator's own --force-new-cluster is removed, and every other byte stays."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

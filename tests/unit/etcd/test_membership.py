@@ -1,7 +1,5 @@
 """Computing the membership, including changes that etcd commits and then rejects."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """The model of how WAL entries change the keys. tests/real_etcd compares it with real etcd."""
 
-from __future__ import annotations
-
 import pytest
 
 from requorum.etcd.storage.errors import DataError

@@ -1,7 +1,5 @@
 """Hosts and StatefulSets have one model of observed settings. Most cases run for both, through their own code."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

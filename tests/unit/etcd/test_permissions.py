@@ -1,7 +1,5 @@
 """The model of etcd's permission checks. tests/real_etcd/test_permissions.py compares it with real etcd."""
 
-from __future__ import annotations
-
 import bcrypt
 import pytest
 

@@ -1,7 +1,5 @@
 """The settings of an etcd under Podman are read from, and written to, the files that the operator wrote."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

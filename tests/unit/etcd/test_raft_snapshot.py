@@ -1,7 +1,5 @@
 """Reading Raft's membership from the two ends of a snapshot file. `record_restored.py` recorded the files."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 from pathlib import Path

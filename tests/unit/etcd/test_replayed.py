@@ -1,7 +1,5 @@
 """Comparing a sandbox etcd's changes with the model. tests/real_etcd/test_trial.py does this with real etcd."""
 
-from __future__ import annotations
-
 import base64
 import json
 from dataclasses import replace

@@ -3,8 +3,6 @@
 `record_restored.py` recorded the data together with etcd's own member list.
 """
 
-from __future__ import annotations
-
 import json
 from dataclasses import replace
 from pathlib import Path

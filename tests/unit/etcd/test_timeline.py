@@ -1,7 +1,5 @@
 """Revisions and deletions in a WAL. tests/real_etcd compares the same model with real etcd."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

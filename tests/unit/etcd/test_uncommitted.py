@@ -1,7 +1,5 @@
 """Summarizing the uncommitted WAL entries, and predicting the store's content once they are applied."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 

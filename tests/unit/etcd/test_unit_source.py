@@ -1,7 +1,5 @@
 """The settings of a unit: precedence, defaults, and edits that keep every other byte."""
 
-from __future__ import annotations
-
 import subprocess
 from pathlib import Path
 

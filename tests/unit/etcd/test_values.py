@@ -1,7 +1,5 @@
 """Values are read as etcd reads them."""
 
-from __future__ import annotations
-
 import pytest
 
 from requorum.etcd.config import traced, yaml_file

@@ -1,7 +1,5 @@
 """The capability table, at the versions where a row changes."""
 
-from __future__ import annotations
-
 from dataclasses import astuple
 
 import pytest

@@ -1,7 +1,5 @@
 """Reading the WAL: recorded segments, intact and damaged, and synthetic ones."""
 
-from __future__ import annotations
-
 import random
 import time
 from dataclasses import replace

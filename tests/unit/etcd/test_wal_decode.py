@@ -1,7 +1,5 @@
 """The fast decoders give the same results and errors as the general protobuf parser, for any bytes."""
 
-from __future__ import annotations
-
 import random
 import struct
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """`Samples` behaves like a dict, in whatever order the WAL supplies its entries."""
 
-from __future__ import annotations
-
 import pickle
 import random
 

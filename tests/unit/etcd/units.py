@@ -1,7 +1,5 @@
 """Units as distributions, installers and operators write them. All describe the same member."""
 
-from __future__ import annotations
-
 from requorum.etcd.config.model import EtcdConfig
 from requorum.etcd.config.unit import UnitSource
 

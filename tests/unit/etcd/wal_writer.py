@@ -1,7 +1,5 @@
 """Write a WAL as etcd does, for cases that are hard to record from a real member."""
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Sequence
 

@@ -1,7 +1,5 @@
 """Secrets under arbitrary names stay out of everything that is recorded, and etcd's own settings stay in."""
 
-from __future__ import annotations
-
 import base64
 import random
 import string

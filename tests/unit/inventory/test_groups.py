@@ -1,7 +1,5 @@
 """The inventory's `groups:`."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -3,8 +3,6 @@
 ``# expect: LINE | FIELD | part of what is found | part of the fix``
 """
 
-from __future__ import annotations
-
 import re
 from dataclasses import dataclass
 from pathlib import Path

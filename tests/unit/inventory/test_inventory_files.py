@@ -1,7 +1,5 @@
 """Files that are not inventories, unusable key files, and random input."""
 
-from __future__ import annotations
-
 import os
 import pickle
 import random

@@ -1,7 +1,5 @@
 """An unambiguous form gives the same inventory as the clean one. Any other gets an error with the right hint."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import Path
 

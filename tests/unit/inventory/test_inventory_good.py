@@ -1,7 +1,5 @@
 """Valid inventories load with the declared values and the defaults."""
 
-from __future__ import annotations
-
 import hashlib
 import pickle
 from pathlib import Path, PurePosixPath

@@ -1,7 +1,5 @@
 """Address resolution, tested with a fake resolver."""
 
-from __future__ import annotations
-
 import socket
 import threading
 from collections.abc import Iterator

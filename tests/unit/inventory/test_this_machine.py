@@ -1,7 +1,5 @@
 """A host with `connection: local`: which machine it is, and what is refused."""
 
-from __future__ import annotations
-
 import socket
 from dataclasses import replace
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The printed commands are run by bash on the directories of fake servers, with a systemctl that only records its calls."""
 
-from __future__ import annotations
-
 import json
 import re
 import shlex

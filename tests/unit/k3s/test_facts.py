@@ -1,7 +1,5 @@
 """The survey finds a server's log, snapshots and certificates where its settings put them."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 

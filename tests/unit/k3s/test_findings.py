@@ -1,7 +1,5 @@
 """The diagnosis says why a server has to join again."""
 
-from __future__ import annotations
-
 from requorum.common.decisions import Decisions
 from tests.unit.safeguards.fake_k3s import FakeK3s
 from tests.unit.safeguards.hazards import EMPTIED, HEALTHY, serving, stopped

@@ -1,7 +1,5 @@
 """A plan for k3s says that nothing is lost only if it has established that."""
 
-from __future__ import annotations
-
 import pytest
 
 from requorum.etcd.bump import MARGIN

@@ -1,7 +1,5 @@
 """Each guard of the rules decides by itself. The servers are surveyed once, and each test changes some of the facts."""
 
-from __future__ import annotations
-
 import re
 from contextlib import ExitStack
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """The settings of a server are read as k3s reads them, from a unit as its installer writes it."""
 
-from __future__ import annotations
-
 import hashlib
 import subprocess
 from types import SimpleNamespace

@@ -1,7 +1,5 @@
 """Values for the field `loss` of a summary.json."""
 
-from __future__ import annotations
-
 from datetime import UTC, datetime, timedelta
 
 UNKNOWN = {"extent": "unknown", "counts": None, "period": None}

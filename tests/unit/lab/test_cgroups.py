@@ -1,7 +1,5 @@
 """Removing a control group whose last process is still exiting."""
 
-from __future__ import annotations
-
 import errno
 import os
 from pathlib import Path

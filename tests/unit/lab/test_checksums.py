@@ -1,7 +1,5 @@
 """Which differences between host fingerprints count as changes."""
 
-from __future__ import annotations
-
 import pytest
 
 from lab.checksums import DEAF, changes

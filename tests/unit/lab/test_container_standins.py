@@ -1,7 +1,5 @@
 """The parts of the fake docker and node service that can be tested without a host."""
 
-from __future__ import annotations
-
 import ctypes
 import json
 import re

@@ -1,7 +1,5 @@
 """With `--ask`, a lab's inventory asks for confirmation. Scripts rely on a plain `lab up` not asking."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from types import SimpleNamespace
 

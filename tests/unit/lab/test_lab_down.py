@@ -1,7 +1,5 @@
 """`down` removes a lab's directories."""
 
-from __future__ import annotations
-
 import subprocess
 from functools import partial
 from pathlib import Path

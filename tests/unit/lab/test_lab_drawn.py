@@ -1,7 +1,5 @@
 """Test how situations are drawn and judged."""
 
-from __future__ import annotations
-
 import gzip
 from collections import Counter
 from dataclasses import replace

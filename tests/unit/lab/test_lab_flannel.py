@@ -1,7 +1,5 @@
 """The files of a lab with Flannel, and the fake flanneld's flag parsing."""
 
-from __future__ import annotations
-
 import importlib.util
 from pathlib import Path
 from types import ModuleType

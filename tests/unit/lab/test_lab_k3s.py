@@ -1,7 +1,5 @@
 """The settings and tokens of the fake k3s, tested without hosts."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """The lab's Kubernetes, as far as it needs no running host."""
 
-from __future__ import annotations
-
 import hashlib
 import io
 import json

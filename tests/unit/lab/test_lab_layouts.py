@@ -1,7 +1,5 @@
 """The lab's layouts and its choice of etcd, as far as they need no running host."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

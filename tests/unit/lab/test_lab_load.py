@@ -1,7 +1,5 @@
 """The load records every write, and hides neither a client that is stuck nor one that has crashed."""
 
-from __future__ import annotations
-
 import itertools
 from unittest.mock import Mock
 

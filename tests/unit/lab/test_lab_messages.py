@@ -1,7 +1,5 @@
 """Test the checker of messages that the random rehearsals and the generated states share."""
 
-from __future__ import annotations
-
 import pytest
 
 from lab.drawn.messages import find_flaws

@@ -1,7 +1,5 @@
 """When the lab refuses a command, it gives a one-sentence reason and leaves nothing behind."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from types import SimpleNamespace
 

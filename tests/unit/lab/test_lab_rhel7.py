@@ -1,7 +1,5 @@
 """The fakes of RHEL 7's commands differ from current ones as the real commands do."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """The lab's StatefulSets, as far as they need no running host."""
 
-from __future__ import annotations
-
 import json
 import re
 from pathlib import Path

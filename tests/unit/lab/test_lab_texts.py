@@ -1,7 +1,5 @@
 """The lab's generated files and messages, tested without hosts."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 import sys

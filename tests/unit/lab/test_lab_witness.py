@@ -1,7 +1,5 @@
 """Each rule of the witness can fail. The cluster is a fake here; tests/rehearsal/lab/test_witness.py uses real ones."""
 
-from __future__ import annotations
-
 import base64
 import json
 import math

@@ -1,7 +1,5 @@
 """The rehearsals' checks of `explain` can fail."""
 
-from __future__ import annotations
-
 from unittest.mock import Mock
 
 import pytest

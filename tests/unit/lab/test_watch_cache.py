@@ -1,7 +1,5 @@
 """The fake API server's watch cache, tested without etcd."""
 
-from __future__ import annotations
-
 import json
 import threading
 import time

@@ -1,7 +1,5 @@
 """Each rule by which the witness judges a stated loss can fail."""
 
-from __future__ import annotations
-
 import time
 
 import pytest

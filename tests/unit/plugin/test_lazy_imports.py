@@ -1,7 +1,5 @@
 """Modules that must not be imported at startup, where each one slows every run and every worker."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from pathlib import Path

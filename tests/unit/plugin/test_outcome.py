@@ -1,7 +1,5 @@
 """The last record of a run: its result class, exit code and answer."""
 
-from __future__ import annotations
-
 import os
 from contextlib import closing
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Find two mistakes in the source of a rule: nothing applies it, or the gate always withholds its advice."""
 
-from __future__ import annotations
-
 import ast
 import re
 from collections.abc import Iterator, Mapping

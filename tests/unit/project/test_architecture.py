@@ -1,7 +1,5 @@
 """Rules of the architecture that import-linter cannot express."""
 
-from __future__ import annotations
-
 import ast
 import inspect
 import re

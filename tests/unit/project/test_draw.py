@@ -1,7 +1,5 @@
 """The draw can be repeated, gives every test a turn, and ends on time."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """The advice of the commonest problem codes is followed in rehearsals."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Find what ruff and mypy cannot know about a module. CI runs this without the extras."""
 
-from __future__ import annotations
-
 import ast
 import re
 from importlib import import_module

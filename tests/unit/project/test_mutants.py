@@ -1,7 +1,5 @@
 """The parts of the mutation tests that do not need mutmut."""
 
-from __future__ import annotations
-
 import importlib
 import sys
 from dataclasses import replace

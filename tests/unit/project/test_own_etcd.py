@@ -1,7 +1,5 @@
 """`tox -e own-etcd` refuses a bad directory and a member of another version, and reports only what has run."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 from unittest.mock import Mock
 

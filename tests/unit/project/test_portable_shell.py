@@ -1,7 +1,5 @@
 """Scripts for hosts avoid the forms that uutils gets wrong."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Every problem code is documented with its kind, is named by a test that needs no lab, and can reach the operator."""
 
-from __future__ import annotations
-
 import ast
 import re
 from pathlib import Path

@@ -1,7 +1,5 @@
 """A run imports only the subjects that it needs, and the shortcuts at its start change nothing else."""
 
-from __future__ import annotations
-
 import ast
 import dataclasses
 import gc

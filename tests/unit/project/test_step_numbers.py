@@ -1,7 +1,5 @@
 """A step's number only orders and labels it. The library knows a step by its name, its role or an argument of `@step`."""
 
-from __future__ import annotations
-
 import ast
 import re
 from pathlib import Path

@@ -3,8 +3,6 @@
 There, `systemctl show` prints the other properties of the first unit only, and exits with 1.
 """
 
-from __future__ import annotations
-
 import ast
 import re
 from contextlib import suppress

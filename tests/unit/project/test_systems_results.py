@@ -1,7 +1,5 @@
 """How `tox -e systems` resumes."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """The commands in tox.ini select every test that CI should run, and none of them twice."""
 
-from __future__ import annotations
-
 import configparser
 import json
 import re

@@ -1,7 +1,5 @@
 """Fixtures: SSH servers on loopback, and an operator's home directory without SSH settings."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """A fake sudo, and a command that drops its connection."""
 
-from __future__ import annotations
-
 # Simulate a dropped connection: find the sshd process of this connection among the script's ancestors and kill it.
 DROP_CONNECTION = """
 pid=$$

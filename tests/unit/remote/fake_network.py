@@ -1,7 +1,5 @@
 """A network that holds dials to loopback addresses."""
 
-from __future__ import annotations
-
 import errno
 import socket
 import threading

@@ -1,7 +1,5 @@
 """A real sshd on loopback, with its own keys and port."""
 
-from __future__ import annotations
-
 import getpass
 import os
 import shutil

@@ -3,8 +3,6 @@
 It refuses every key and every session. tests/rehearsal/hosts/test_passwords.py uses the real sshd.
 """
 
-from __future__ import annotations
-
 import socket
 import threading
 from collections.abc import Iterator

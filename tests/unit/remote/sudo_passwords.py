@@ -1,7 +1,5 @@
 """A fake sudo that asks for a password."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from requorum.inventory import EtcdHost

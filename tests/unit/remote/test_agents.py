@@ -1,7 +1,5 @@
 """Login still works if the SSH agent hangs, fails, or has a key that cannot sign."""
 
-from __future__ import annotations
-
 import socket
 import struct
 import threading

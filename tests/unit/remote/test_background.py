@@ -1,7 +1,5 @@
 """Work in the background, on a real sshd: it is journaled, never repeated, and ends with its run."""
 
-from __future__ import annotations
-
 import threading
 from concurrent.futures import CancelledError
 from pathlib import Path

@@ -1,7 +1,5 @@
 """A batch runs many reads in one round trip, each with its own result."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import time

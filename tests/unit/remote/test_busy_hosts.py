@@ -1,7 +1,5 @@
 """A host that is up but slow, or that closes connections, is not mistaken for a dead one."""
 
-from __future__ import annotations
-
 import socket
 import threading
 import time

@@ -1,7 +1,5 @@
 """Host and user certificates, and agents, with the real sshd, ssh-keygen and ssh-agent."""
 
-from __future__ import annotations
-
 import base64
 import getpass
 import shutil

@@ -1,7 +1,5 @@
 """Connection failures and their explanations, and routes that ssh_config defines."""
 
-from __future__ import annotations
-
 import logging
 import os
 import socket

@@ -1,7 +1,5 @@
 """One run at a time: running owners, killed owners with running workers, and zombies."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

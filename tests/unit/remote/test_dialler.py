@@ -1,7 +1,5 @@
 """A host that does not respond is waited for once. The network is a fake that holds dials back; sshd is real."""
 
-from __future__ import annotations
-
 import pickle
 import socket
 import threading

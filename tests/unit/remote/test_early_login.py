@@ -1,7 +1,5 @@
 """A host's first dial continues the login that began during the imports."""
 
-from __future__ import annotations
-
 import socket
 from collections.abc import Iterator
 from contextlib import closing

@@ -1,7 +1,5 @@
 """etcd's password reaches the scripts that use it, and nothing else."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """On a far link, a command costs one round trip, and bulk data is compressed."""
 
-from __future__ import annotations
-
 import time
 from contextlib import closing
 

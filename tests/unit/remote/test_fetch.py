@@ -1,7 +1,5 @@
 """A fetched file is either complete or absent."""
 
-from __future__ import annotations
-
 import hashlib
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """The commands of a testinfra host are reads, unless an executor takes them."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from contextlib import nullcontext
 from pathlib import Path

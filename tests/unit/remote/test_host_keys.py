@@ -1,7 +1,5 @@
 """No host key is trusted on first use, and each refusal says what to compare and how to continue."""
 
-from __future__ import annotations
-
 import pickle
 import subprocess
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """`connection: local`, with real processes. The scripts touch only the test's own files."""
 
-from __future__ import annotations
-
 import hashlib
 import os
 import socket

@@ -1,7 +1,5 @@
 """The host lock is held by an open connection, freed when that ends, and checked before every change."""
 
-from __future__ import annotations
-
 import pickle
 import shlex
 import subprocess

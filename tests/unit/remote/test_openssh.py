@@ -1,7 +1,5 @@
 """Large transfers with the OpenSSH client, against a real sshd on loopback."""
 
-from __future__ import annotations
-
 import hashlib
 import os
 import shutil

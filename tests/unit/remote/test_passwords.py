@@ -1,7 +1,5 @@
 """A password goes only to a prompt for it, and a wrong one only once."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor

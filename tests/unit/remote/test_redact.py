@@ -1,7 +1,5 @@
 """Redaction removes secrets and keeps everything else."""
 
-from __future__ import annotations
-
 import base64
 import time
 

@@ -1,7 +1,5 @@
 """Running one command: complete output, a deadline enforced on the host, and no retry of a change."""
 
-from __future__ import annotations
-
 import hashlib
 import os
 import pickle

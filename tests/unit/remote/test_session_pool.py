@@ -1,7 +1,5 @@
 """Commands run whatever the MaxSessions of a real sshd is."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing

@@ -1,7 +1,5 @@
 """The settings of a login: the inventory's, then those that the real `ssh -G` reports for the name or the address."""
 
-from __future__ import annotations
-
 import os
 import pwd
 import shutil

@@ -1,7 +1,5 @@
 """The login slots that the checks of several clusters share."""
 
-from __future__ import annotations
-
 import threading
 from contextlib import ExitStack
 from pathlib import Path

@@ -3,8 +3,6 @@
 The sockets and sshd are real. A dead host is a port whose backlog is full, so that the kernel drops each new SYN.
 """
 
-from __future__ import annotations
-
 import errno
 import pickle
 import select

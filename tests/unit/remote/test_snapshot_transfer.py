@@ -1,7 +1,5 @@
 """A snapshot on its way from a host and to a host, over a real sshd."""
 
-from __future__ import annotations
-
 import hashlib
 import lzma
 import random

@@ -1,7 +1,5 @@
 """Data stays out of the I/O log of a fake sudo. The rehearsal of passwords has the real one."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """`sync FILE` reports a failed flush on a host with uutils. The kernel refuses to flush a FIFO, which provides the failure."""
 
-from __future__ import annotations
-
 import os
 import shutil
 

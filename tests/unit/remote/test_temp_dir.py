@@ -1,7 +1,5 @@
 """A full temporary directory is attributed to the control node, and the files of killed runs are removed."""
 
-from __future__ import annotations
-
 import errno
 import os
 import subprocess

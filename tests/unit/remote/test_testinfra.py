@@ -1,7 +1,5 @@
 """testinfra's modules run their commands through a Remote."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

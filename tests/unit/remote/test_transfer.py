@@ -1,7 +1,5 @@
 """Bulk data arrives intact, and is compressed only on a slow link."""
 
-from __future__ import annotations
-
 import io
 import subprocess
 from pathlib import Path

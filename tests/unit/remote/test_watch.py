@@ -1,7 +1,5 @@
 """A script that reports progress runs for as long as it makes some, and no longer."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Iterator
 from pathlib import Path

@@ -1,7 +1,5 @@
 """A host whose files are those of this machine."""
 
-from __future__ import annotations
-
 import subprocess
 
 from requorum.remote import Result

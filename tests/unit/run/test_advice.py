@@ -1,7 +1,5 @@
 """A refusal prints only the commands that pass their trial, and its screen ends with the mildest."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Sequence
 
 import pytest

@@ -1,7 +1,5 @@
 """Which problem is the cause, and which follow from it."""
 
-from __future__ import annotations
-
 import re
 from dataclasses import replace
 from pathlib import Path

@@ -1,7 +1,5 @@
 """A failed check always has a cause, whatever the deployment and the check."""
 
-from __future__ import annotations
-
 import pytest
 
 from requorum.common.problems import Problem

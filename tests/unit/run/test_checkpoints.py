@@ -1,7 +1,5 @@
 """A checkpoint includes every earlier write, and reading checkpoints never holds up a recovery."""
 
-from __future__ import annotations
-
 import os
 import threading
 from dataclasses import replace

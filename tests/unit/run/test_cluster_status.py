@@ -1,7 +1,5 @@
 """The figures in the table of several clusters."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from datetime import timedelta
 from pathlib import Path

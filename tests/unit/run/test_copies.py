@@ -1,7 +1,5 @@
 """What a run fetches lies with the backups, is encrypted once the recovery has finished, and can still be read."""
 
-from __future__ import annotations
-
 import hashlib
 import shutil
 import subprocess

@@ -1,7 +1,5 @@
 """The executor journals intent and outcome around each change, and stops when one does not finish."""
 
-from __future__ import annotations
-
 import threading
 from dataclasses import dataclass, field
 from pathlib import Path

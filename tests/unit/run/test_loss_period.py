@@ -1,7 +1,5 @@
 """The period in which writes can be missing follows from the members' service logs, and errs towards a longer one."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """A WAL that was put back is recognized by its times, and counts towards no majority."""
 
-from __future__ import annotations
-
 import shutil
 import subprocess
 from pathlib import Path

@@ -1,7 +1,5 @@
 """A list of discarded keys has only what the kept history has never had. The member files are those of real etcd."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import Path
 

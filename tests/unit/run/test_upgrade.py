@@ -1,7 +1,5 @@
 """The obstacles to etcd 3.6 in a member's files, as `check`, `inspect` and the end of a recovery find them."""
 
-from __future__ import annotations
-
 import json
 import os
 import shlex

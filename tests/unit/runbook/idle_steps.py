@@ -1,7 +1,5 @@
 """Run a step whose action has no effect."""
 
-from __future__ import annotations
-
 from contextlib import nullcontext
 from types import ModuleType, SimpleNamespace
 

@@ -1,7 +1,5 @@
 """Every action of the runbook is followed by a postcondition, and one fails if its action has had no effect."""
 
-from __future__ import annotations
-
 import ast
 from contextlib import nullcontext
 from dataclasses import replace

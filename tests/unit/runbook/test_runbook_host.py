@@ -1,7 +1,5 @@
 """The runbook's steps take `host`, and their assertions on files can fail. The files are real and on this machine."""
 
-from __future__ import annotations
-
 import inspect
 import subprocess
 from contextlib import nullcontext

@@ -1,7 +1,5 @@
 """A pod is not stopped for the removal of its flag while the quorum needs it. The hosts are fakes."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """The library's calls in the ordinary steps take the branch that the situation needs. The hosts are fakes."""
 
-from __future__ import annotations
-
 from contextlib import nullcontext
 from types import SimpleNamespace
 from unittest.mock import MagicMock, Mock

@@ -1,7 +1,5 @@
 """Every deployment, with its fake."""
 
-from __future__ import annotations
-
 from functools import partial
 from typing import get_args, get_type_hints
 

@@ -1,7 +1,5 @@
 """The right outcomes. Each function returns a test that takes a fake cluster of any deployment."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 

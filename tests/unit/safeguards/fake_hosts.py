@@ -1,7 +1,5 @@
 """Fake hosts. They take the place of `Remote`, and print what Requorum's commands would print on a real host."""
 
-from __future__ import annotations
-
 import hashlib
 import json
 import re

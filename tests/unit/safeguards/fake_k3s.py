@@ -4,8 +4,6 @@ Shell functions take the place of systemctl, curl, ip and journalctl. The plan i
 its first stage must also keep the invariants of the printed commands.
 """
 
-from __future__ import annotations
-
 import base64
 import hashlib
 import json

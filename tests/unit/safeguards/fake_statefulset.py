@@ -1,7 +1,5 @@
 """A fake StatefulSet. It takes the place of the API server and of the kubectl process, and so of the pods' scripts."""
 
-from __future__ import annotations
-
 import base64
 import hashlib
 import os

@@ -1,7 +1,5 @@
 """The fake deployments with TLS on the client port, a CA's key on the first host, and clocks that may be wrong."""
 
-from __future__ import annotations
-
 import time
 from dataclasses import dataclass, replace
 from functools import partial

@@ -1,7 +1,5 @@
 """Every hazard, described once, with its right outcome. CONTRIBUTING.md says how to add one."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 

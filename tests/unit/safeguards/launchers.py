@@ -3,8 +3,6 @@
 The answers have the shape of those that the lab's hosts give.
 """
 
-from __future__ import annotations
-
 import json
 import shlex
 from abc import ABC, abstractmethod

@@ -1,7 +1,5 @@
 """Follow the commands that the screens print, as an operator would who pastes them, and say what goes wrong."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Collection, Iterable, Iterator
 from dataclasses import dataclass

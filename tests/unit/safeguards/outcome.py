@@ -1,7 +1,5 @@
 """Run Requorum's own survey, diagnosis, preconditions and checks on a fake cluster, and say what came of them."""
 
-from __future__ import annotations
-
 import importlib.util
 import inspect
 import tempfile

@@ -5,8 +5,6 @@ The members have names that exist only in this process's own network and /etc/ho
     unshare --net --mount python -m tests.unit.safeguards.record
 """
 
-from __future__ import annotations
-
 import io
 import json
 import os

@@ -1,7 +1,5 @@
 """The terms in which a hazard is described. They name no deployment, and their data was written by real etcd."""
 
-from __future__ import annotations
-
 import hashlib
 import json
 import re

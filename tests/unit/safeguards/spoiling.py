@@ -1,7 +1,5 @@
 """Spoil one answer of a fake cluster. Every question that Requorum asks passes through here, and gets a name."""
 
-from __future__ import annotations
-
 import re
 from dataclasses import dataclass
 from importlib.resources import files

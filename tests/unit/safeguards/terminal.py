@@ -3,8 +3,6 @@
 The command goes through the real parser and the real checks of the options. Only pytest's own session is left out.
 """
 
-from __future__ import annotations
-
 import argparse
 import io
 import re

@@ -1,7 +1,5 @@
 """No deployment replaces data that requires a login with data that does not, unless the operator accepts that."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import Path
 

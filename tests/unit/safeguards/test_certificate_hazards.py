@@ -1,7 +1,5 @@
 """The hazards of certificates and clocks, for every deployment in which they can arise."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from functools import partial

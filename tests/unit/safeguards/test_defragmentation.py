@@ -1,7 +1,5 @@
 """A defragmentation has the same safeguards wherever Requorum makes one."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """Every deployment says "None" if it repairs a cluster that has kept its quorum without a dead member."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """Hazard: Requorum refuses a deployment, and its advice makes the operator restore a cluster that still serves."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

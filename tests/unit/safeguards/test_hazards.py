@@ -1,7 +1,5 @@
 """Run every hazard for every deployment that Requorum supports."""
 
-from __future__ import annotations
-
 import pytest
 
 from requorum.inventory import InventoryError

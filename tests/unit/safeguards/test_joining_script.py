@@ -3,8 +3,6 @@
 tests/real_etcd/test_guard.py shows with real etcd that the barrier holds.
 """
 
-from __future__ import annotations
-
 import re
 from contextlib import nullcontext
 from dataclasses import replace

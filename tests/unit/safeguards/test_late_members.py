@@ -1,7 +1,5 @@
 """A member that begins to serve during the survey does not stop a recovery. One that never serves does."""
 
-from __future__ import annotations
-
 import pytest
 
 from requorum.hosts.procedures import inspection

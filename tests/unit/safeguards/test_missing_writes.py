@@ -1,7 +1,5 @@
 """Every deployment gives its members' logs and the times of their WALs to the rules that state the loss."""
 
-from __future__ import annotations
-
 import json
 import time
 from dataclasses import replace

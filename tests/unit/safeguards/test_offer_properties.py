@@ -1,7 +1,5 @@
 """Each property of the printed commands can fail. The screens are made up, but the parser is the real one."""
 
-from __future__ import annotations
-
 import pytest
 
 from requorum.plugin import options

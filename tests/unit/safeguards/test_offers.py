@@ -9,8 +9,6 @@ REQUORUM_EXAMPLES sets the number of drawn states, and REQUORUM_SEED draws other
 paste it into EXAMPLES.
 """
 
-from __future__ import annotations
-
 import os
 import random
 from dataclasses import replace

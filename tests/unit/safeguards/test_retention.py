@@ -3,8 +3,6 @@
 Requorum's own survey describes the cluster. Only the saving of the snapshot is left out.
 """
 
-from __future__ import annotations
-
 import json
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime, timedelta

@@ -3,8 +3,6 @@
 It must never be adopted, signalled or waited for. tests/real_etcd/test_guard.py shows that for the guard, with real etcd.
 """
 
-from __future__ import annotations
-
 import re
 import shlex
 import subprocess

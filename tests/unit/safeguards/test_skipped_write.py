@@ -1,7 +1,5 @@
 """etcd 3.5.0 to 3.5.2 can lose a write that no comparison finds, so the loss is not stated as "None"."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.unit.safeguards.deployments import FAKES

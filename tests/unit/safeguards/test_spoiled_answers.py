@@ -4,8 +4,6 @@ The run must plan the same recovery, or refuse because `Needed` lists that fact.
 A new question is tested as soon as a fake answers it, and may stop no recovery unless it is listed here.
 """
 
-from __future__ import annotations
-
 import pytest
 
 from requorum.common.decisions import Decisions

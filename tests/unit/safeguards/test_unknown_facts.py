@@ -1,7 +1,5 @@
 """What a run on hosts says and leaves out when a fact is unknown."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """No member copies a value that differs from its WAL. hazards.py has the cases in which the member does not serve."""
 
-from __future__ import annotations
-
 import tarfile
 import threading
 from dataclasses import replace

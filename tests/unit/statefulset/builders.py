@@ -1,7 +1,5 @@
 """Build the Kubernetes objects and the facts of a StatefulSet named `etcd`. None of its addresses is contacted."""
 
-from __future__ import annotations
-
 from copy import deepcopy
 from dataclasses import replace
 from typing import Any

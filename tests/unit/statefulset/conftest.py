@@ -1,7 +1,5 @@
 """A fake pod, whose scripts run on temporary directories."""
 
-from __future__ import annotations
-
 import os
 from contextlib import closing
 from pathlib import Path

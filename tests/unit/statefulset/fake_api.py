@@ -1,7 +1,5 @@
 """A fake API server with one StatefulSet and its pods. No controller runs, and an unknown request fails the test."""
 
-from __future__ import annotations
-
 import json
 import threading
 import uuid

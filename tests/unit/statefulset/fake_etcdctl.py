@@ -1,7 +1,5 @@
 """An etcdctl in a fake pod."""
 
-from __future__ import annotations
-
 from requorum.statefulset.access.etcdctl import Etcdctl
 from tests.unit.statefulset.builders import environment, pod, workload
 

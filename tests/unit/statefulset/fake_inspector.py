@@ -1,7 +1,5 @@
 """Run the rules on volumes that a test describes."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from typing import Any

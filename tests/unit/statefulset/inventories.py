@@ -1,7 +1,5 @@
 """Read a StatefulSet's inventory, and create its run."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from requorum.inventory import load

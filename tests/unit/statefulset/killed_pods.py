@@ -1,7 +1,5 @@
 """Pods that their probes keep killing."""
 
-from __future__ import annotations
-
 from requorum.statefulset.facts.log import parse_container_log
 from tests.unit.statefulset.builders import crashing, survey, volume, workload
 

@@ -1,7 +1,5 @@
 """Apply changes to the pods of a fake API server."""
 
-from __future__ import annotations
-
 from requorum.statefulset.access.session import MemberShell
 
 POLICY = "persistentVolumeClaimRetentionPolicy"

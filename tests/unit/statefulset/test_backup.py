@@ -1,7 +1,5 @@
 """Which record explains why a StatefulSet's cluster differs from its backups."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import Path
 from typing import Any

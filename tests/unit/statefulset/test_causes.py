@@ -1,7 +1,5 @@
 """A cause outside etcd is named, and the data is left alone."""
 
-from __future__ import annotations
-
 import pytest
 
 from requorum.remote.probes.disk import Room

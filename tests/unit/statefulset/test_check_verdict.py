@@ -1,7 +1,5 @@
 """A check reads no volume. It reports what the members' answers and logs establish, and no more."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

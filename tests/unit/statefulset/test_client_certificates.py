@@ -1,7 +1,5 @@
 """Which expired client certificates a StatefulSet's check names."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from requorum.inventory import EtcdAuth

@@ -1,7 +1,5 @@
 """A restored member is compared with the snapshot by its hash, and by a digest of its keys if that differs."""
 
-from __future__ import annotations
-
 import json
 from types import SimpleNamespace
 

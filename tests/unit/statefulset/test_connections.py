@@ -1,7 +1,5 @@
 """A pod's scripts share one `kubectl exec`, and still have their own input, output and errors."""
 
-from __future__ import annotations
-
 import signal
 import time
 

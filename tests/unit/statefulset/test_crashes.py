@@ -1,7 +1,5 @@
 """A wait ends when a container has failed three times in the same way."""
 
-from __future__ import annotations
-
 from contextlib import nullcontext
 from types import SimpleNamespace
 

@@ -1,7 +1,5 @@
 """etcdctl asks the member in whose pod it runs, and its password is in no argument and no record."""
 
-from __future__ import annotations
-
 import pytest
 
 from requorum.inventory import EtcdAuth

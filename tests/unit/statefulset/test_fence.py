@@ -1,7 +1,5 @@
 """Kubernetes cannot start a quorum of the members that a rebuild has left out."""
 
-from __future__ import annotations
-
 from contextlib import closing
 from dataclasses import replace
 from itertools import combinations

@@ -1,7 +1,5 @@
 """files.sh can be interrupted, repeated and rolled back, and never deletes old data."""
 
-from __future__ import annotations
-
 import shutil
 from contextlib import suppress
 

@@ -1,7 +1,5 @@
 """Each guard of a rule decides by itself, and at its exact boundary."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """A node that hangs still shows its pod as Running. The address in these tests is never contacted."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

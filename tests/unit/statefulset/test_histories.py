@@ -1,7 +1,5 @@
 """Data that contradicts the rest is found, and is discarded only if the operator has chosen against it."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

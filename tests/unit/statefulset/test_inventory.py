@@ -1,7 +1,5 @@
 """The `statefulset:` section, and the options and steps that go with it."""
 
-from __future__ import annotations
-
 from contextlib import closing
 
 import pytest

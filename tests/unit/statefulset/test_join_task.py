@@ -1,7 +1,5 @@
 """A join leaves a task on the versions that do not store a promotion."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from types import SimpleNamespace
 

@@ -1,7 +1,5 @@
 """A database without a WAL or a key is empty only if it has no users or leases either."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 
 import pytest

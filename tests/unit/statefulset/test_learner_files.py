@@ -1,7 +1,5 @@
 """A learner gets the member list with its first files, if it could not answer the leader otherwise."""
 
-from __future__ import annotations
-
 import json
 from dataclasses import replace
 

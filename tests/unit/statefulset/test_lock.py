@@ -1,7 +1,5 @@
 """Only one run at a time can change the StatefulSet, and a killed run does not lock it for ever."""
 
-from __future__ import annotations
-
 from contextlib import ExitStack, closing
 
 import pytest

@@ -1,7 +1,5 @@
 """A member that cannot be asked is not down, and a rebuild needs a login that its data accepts."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """The comparison of a volume's database with its WAL finds a long value by its start, and still compares all of it."""
 
-from __future__ import annotations
-
 import pytest
 
 from requorum.etcd.storage.trace import _find_long

@@ -1,7 +1,5 @@
 """Requorum copes with a busy API server and with admission. The messages are those of the real programs."""
 
-from __future__ import annotations
-
 import os
 import pty
 from contextlib import closing, nullcontext

@@ -1,7 +1,5 @@
 """Requorum's pods have a member's user and mounts, but nothing that would make them a member."""
 
-from __future__ import annotations
-
 from copy import deepcopy
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """The marker is a stored format, from which any machine can resume a recovery or roll it back."""
 
-from __future__ import annotations
-
 import json
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """A run is refused beforehand if its new pods could not find each other. No name in these tests is looked up."""
 
-from __future__ import annotations
-
 from contextlib import contextmanager
 from dataclasses import replace
 from types import SimpleNamespace

@@ -1,7 +1,5 @@
 """What etcd and its container show comes before the template. tests/real_etcd/test_logged_settings.py reads real logs."""
 
-from __future__ import annotations
-
 import json
 from dataclasses import replace
 from types import SimpleNamespace

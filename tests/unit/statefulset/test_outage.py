@@ -1,7 +1,5 @@
 """Without quorum, the mildest way is taken, and no loss goes unconfirmed."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

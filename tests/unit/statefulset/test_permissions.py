@@ -1,7 +1,5 @@
 """A run begins only on the inventory's cluster, and with the permissions that it needs."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """Stopping and starting the members endangers no claim, and needs nothing from the StatefulSet's controller."""
 
-from __future__ import annotations
-
 from contextlib import closing
 
 import pytest

@@ -1,7 +1,5 @@
 """Misplaced data, v2 data, clocks and unfit certificates are found before a StatefulSet is changed."""
 
-from __future__ import annotations
-
 from contextlib import closing
 from dataclasses import replace
 

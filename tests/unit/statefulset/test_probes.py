@@ -1,7 +1,5 @@
 """The cause behind a failing probe is named and repaired."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """An image can have a shell, and still lack the programs that the scripts need."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """A full quota is repaired in the mildest way that ends the NOSPACE alarm."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """Whatever can be read counts, and "no loss" needs evidence from every volume."""
 
-from __future__ import annotations
-
 from contextlib import closing
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """With quorum, a member is replaced only if the serving cluster has all of its data."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """A recovery does not start members on an image that is only staged, and advice says what an edit restarts."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """The safeguards that a StatefulSet shares with hosts. Scripts run for real, behind a fake kubectl."""
 
-from __future__ import annotations
-
 import json
 import threading
 from contextlib import ExitStack

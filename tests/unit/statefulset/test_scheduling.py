@@ -1,7 +1,5 @@
 """A pod that runs on a cordoned node would not get a node again."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 
 import pytest

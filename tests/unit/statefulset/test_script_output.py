@@ -1,7 +1,5 @@
 """A start script's last lines are quoted without its passwords."""
 
-from __future__ import annotations
-
 import pytest
 
 from requorum.statefulset.facts.log import parse_container_log

@@ -1,7 +1,5 @@
 """In a pod, kubectl logs in with the ServiceAccount. The address in these tests is never contacted."""
 
-from __future__ import annotations
-
 from contextlib import closing
 
 import pytest

@@ -1,7 +1,5 @@
 """Settings are read from the kinds of templates that people deploy. What a template does not show is never guessed."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

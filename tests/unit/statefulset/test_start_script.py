@@ -1,7 +1,5 @@
 """A script in the pod template that would empty the data directory."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 
 import pytest

@@ -1,7 +1,5 @@
 """A transfer is complete and verified, or it fails. kubectl's exit code shows neither."""
 
-from __future__ import annotations
-
 import pytest
 
 from requorum.remote import ConnectionLostError, RemoteError

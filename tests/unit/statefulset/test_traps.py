@@ -3,8 +3,6 @@
 test_transfer.py covers truncated output, test_files.py Bitnami's files, and test_pods.py scaling and `OrderedReady`.
 """
 
-from __future__ import annotations
-
 import struct
 from contextlib import closing
 

@@ -1,7 +1,5 @@
 """When an undelete acts in a StatefulSet, and what its client sends. The pods and their keys are fakes."""
 
-from __future__ import annotations
-
 from contextlib import closing
 from dataclasses import replace
 

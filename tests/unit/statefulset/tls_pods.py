@@ -1,7 +1,5 @@
 """Pods with certificates."""
 
-from __future__ import annotations
-
 from datetime import UTC, datetime, timedelta
 
 from requorum.statefulset.access.pod_files import survey_certificates

@@ -1,7 +1,5 @@
 """Write and read all the files in a directory."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 

@@ -3,8 +3,6 @@
 No error shows a file's content, because any line may contain a password.
 """
 
-from __future__ import annotations
-
 import os
 import stat
 from dataclasses import dataclass

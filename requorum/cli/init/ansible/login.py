@@ -1,7 +1,5 @@
 """Translate a host's Ansible variables into its address and SSH settings. No password is ever copied or shown."""
 
-from __future__ import annotations
-
 import configparser
 import os
 import re

@@ -3,8 +3,6 @@
 `ansible-inventory` reads it if it is installed. Its errors may quote a password, so they are not shown.
 """
 
-from __future__ import annotations
-
 import ast
 import graphlib
 import json

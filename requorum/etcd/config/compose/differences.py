@@ -4,8 +4,6 @@ They differ if a file was edited since, or if a value came from the operator's s
 shell even overrides `.env`, so the files alone cannot tell.
 """
 
-from __future__ import annotations
-
 import posixpath
 from collections.abc import Iterator, Mapping
 

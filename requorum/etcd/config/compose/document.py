@@ -1,7 +1,5 @@
 """The YAML nodes of one Compose file, with the places in which they can be edited."""
 
-from __future__ import annotations
-
 import copy
 import re
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """The Compose project that describes a member, the container that was created from it, and what Compose reports about it."""
 
-from __future__ import annotations
-
 import json
 import posixpath
 import shlex

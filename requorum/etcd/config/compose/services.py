@@ -4,8 +4,6 @@ Compose reports values, but not where they are written, and it cannot be asked a
 model answers both. It counts only while Compose agrees with it; see `ComposeSource.confirm`.
 """
 
-from __future__ import annotations
-
 import posixpath
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace

@@ -1,7 +1,5 @@
 """The settings of a Compose service: its command, its variables, and those of its image."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections import Counter

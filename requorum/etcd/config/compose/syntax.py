@@ -1,7 +1,5 @@
 """Compose's syntax for variables, environment files and commands, as text that remembers where it is written."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from dataclasses import dataclass, field

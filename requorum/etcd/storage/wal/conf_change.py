@@ -1,7 +1,5 @@
 """Membership changes in the WAL (raftpb's ConfChange, etcd's membership/cluster.go)."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from dataclasses import dataclass, replace

@@ -7,8 +7,6 @@ errors are identical (tests/unit/etcd/test_wal_decode.py).
 Source: walpb (record.proto) and raftpb (raft.proto).
 """
 
-from __future__ import annotations
-
 import re
 import struct
 from collections.abc import Mapping

@@ -1,7 +1,5 @@
 """Find where one member's WAL leaves another's, and which writes each has after that. The first may be damaged."""
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field

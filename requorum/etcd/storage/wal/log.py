@@ -3,8 +3,6 @@
 Format: etcd's `wal` package (record.proto, decoder.go, `ReadAll`) and raft.proto, in 3.2 to 3.5.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Generator, Iterable, Iterator, Sequence
 from copy import deepcopy

@@ -4,8 +4,6 @@ Invariant: every entry that is returned has a correct checksum. Unreadable recor
 before them, so those entries are dropped if a later leader wrote after the damage.
 """
 
-from __future__ import annotations
-
 from array import array
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass, replace

@@ -3,8 +3,6 @@
 Invariant: etcd applies every committed entry before it serves a client. So no client finds a key that such an entry deletes.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from requorum.etcd.storage.auth_store import ROOT

@@ -1,7 +1,5 @@
 """Replay WAL records as etcd's `ReadAll` and Raft's log do, without keeping the entries in memory."""
 
-from __future__ import annotations
-
 from array import array
 from bisect import bisect_right
 from dataclasses import dataclass

@@ -7,8 +7,6 @@ The WAL begins like the one that `snapshot restore` writes for these two voters.
 indexes. The last entry removes the sandbox from its cluster, so etcd saves its database and exits.
 """
 
-from __future__ import annotations
-
 import json
 import uuid
 from collections.abc import Callable, Iterable, Mapping

@@ -5,8 +5,6 @@ Source: etcd's wal/decoder.go, wal/repair.go and record.proto.
 `encode_record` and `state_record` follow etcd's wal/encoder.go and raftpb's HardState.
 """
 
-from __future__ import annotations
-
 import re
 import struct
 from collections.abc import Callable, Generator, Iterator

@@ -4,8 +4,6 @@ Invariant: two stretches are joined only where both have the same entries. By Ra
 the same too.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import dataclass, replace
 from itertools import chain

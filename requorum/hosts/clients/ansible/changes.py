@@ -1,7 +1,5 @@
 """Change the operator's files on the control node, such as an Ansible inventory that lists the members."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import ClassVar
 

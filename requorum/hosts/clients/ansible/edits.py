@@ -15,8 +15,6 @@ To remove hosts, call `with_edits` first, so that the original has the operator'
 `new_first_host`, `edited`, `outside` and `original_record`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, replace

@@ -4,8 +4,6 @@ A record of the hosts that a recovery removed from [etcd] is stored next to the 
 back in the group. A later run can therefore restore them even after that recovery has ended.
 """
 
-from __future__ import annotations
-
 import hashlib
 import json
 import os

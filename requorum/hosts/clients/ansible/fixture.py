@@ -1,7 +1,5 @@
 """The object behind the `ansible` fixture: the etcd group of the operator's Ansible inventory."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """The groups of an Ansible inventory, with the position of each host. No I/O."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 
 MAX_MEMBERSHIPS = 200_000

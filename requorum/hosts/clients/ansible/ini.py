@@ -1,7 +1,5 @@
 """Parse an Ansible inventory in INI format by ansible-core's rules, keeping the position of each host. No I/O."""
 
-from __future__ import annotations
-
 import re
 import shlex
 

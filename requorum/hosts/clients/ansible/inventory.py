@@ -3,8 +3,6 @@
 An edit changes only the lines of the hosts concerned. Every edited text is parsed again and verified before it is returned.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Collection, Iterable, Sequence
 from pathlib import PurePath

@@ -1,7 +1,5 @@
 """The operator's Ansible inventory as a `Platform`."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import ClassVar
 

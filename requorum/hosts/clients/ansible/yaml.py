@@ -3,8 +3,6 @@
 The file is edited line by line and never dumped again, because no YAML library preserves every byte.
 """
 
-from __future__ import annotations
-
 from functools import lru_cache
 from typing import Any
 

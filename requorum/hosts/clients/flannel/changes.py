@@ -1,7 +1,5 @@
 """The change that restarts flanneld."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, replace
 
 from requorum.common.shell import assign, call, shell_script

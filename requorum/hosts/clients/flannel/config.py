@@ -4,8 +4,6 @@ Source: OpenShift 3.11, roles/flannel, and the flannel package of RHEL 7. Its fl
 flags, and falls back to their old names if the new ones are not set.
 """
 
-from __future__ import annotations
-
 import dataclasses
 import re
 from collections.abc import Callable, Collection, Sequence

@@ -3,8 +3,6 @@
 A host without /etc/sysconfig/flanneld has no Flannel. Flannel keeps its data in etcd's v2 store, which snapshots omit.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterable, Mapping
 from dataclasses import asdict, dataclass, replace

@@ -1,7 +1,5 @@
 """The object behind the `flannel` fixture. It only reads."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Collection
 from dataclasses import replace

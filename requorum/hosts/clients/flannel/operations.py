@@ -1,7 +1,5 @@
 """Operations on Flannel's configuration and daemon."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping
 
 from requorum.hosts.changes.files import RemoveFile, WriteFile

@@ -1,7 +1,5 @@
 """Flannel as a `Platform`."""
 
-from __future__ import annotations
-
 import shlex
 from typing import ClassVar
 

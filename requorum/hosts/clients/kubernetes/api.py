@@ -3,8 +3,6 @@
 The kubeconfig's own address is not used: it is usually a load balancer, which would hide the API server that fails.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import dataclass
 

@@ -1,7 +1,5 @@
 """Changes on a control plane host: stopping and starting its static pods, and releasing the leases of ended processes."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from requorum.common.parsing.urls import without_credentials

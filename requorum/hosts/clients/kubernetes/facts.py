@@ -4,8 +4,6 @@ A parked manifest is the record of a pending restart. So a component is never st
 parked manifest takes effect exactly when the record disappears.
 """
 
-from __future__ import annotations
-
 import base64
 import re
 from collections.abc import Mapping

@@ -4,8 +4,6 @@ An API server's watch cache is never newer than its process. So every API server
 before etcd is, and is started only once its endpoints serve the recovered data.
 """
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Callable, Collection, Iterable
 from typing import ClassVar

@@ -1,7 +1,5 @@
 """Read the flags in a control plane manifest, and edit `--etcd-servers` without touching any other byte."""
 
-from __future__ import annotations
-
 import dataclasses
 import re
 from collections.abc import Callable, Collection, Sequence

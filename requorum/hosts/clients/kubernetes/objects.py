@@ -4,8 +4,6 @@ Each side is reduced on its host to a count and a hash of the sorted names and r
 cluster. A list from the cache states the revision that it reflects, so writes during the comparison do not disturb it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import dataclass
 

@@ -3,8 +3,6 @@
 An address counts as lost only if the node's etcd has left it. That no interface has it is not enough, because of NAT.
 """
 
-from __future__ import annotations
-
 import posixpath
 import re
 import shlex

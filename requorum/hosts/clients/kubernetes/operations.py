@@ -1,7 +1,5 @@
 """Operations on the control plane of one host."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping
 
 from requorum.hosts.clients.endpoint_list import SaveOriginal, text_with_endpoints

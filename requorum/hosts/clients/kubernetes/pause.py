@@ -6,8 +6,6 @@ asking the API again. It also deletes an object that is written before its owner
 The parked manifest is the only record of a pause. An undelete or an ordinary recovery that finds it starts the pod again.
 """
 
-from __future__ import annotations
-
 from functools import partial
 
 from requorum.common.problems import Problem

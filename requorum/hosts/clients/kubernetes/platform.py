@@ -1,7 +1,5 @@
 """A Kubernetes control plane as a `Platform`."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, ClassVar
 

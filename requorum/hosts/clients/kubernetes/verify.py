@@ -1,7 +1,5 @@
 """Verify a control plane through its API servers. Mirror pods are never read: those of dead hosts still say Running."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace

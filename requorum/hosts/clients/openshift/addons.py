@@ -4,8 +4,6 @@ Source: openshift-ansible 3.11, roles openshift_service_catalog, calico and nuag
 or JSON. Their URLs are plain text in both, unless the API server encrypts its data.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass
 

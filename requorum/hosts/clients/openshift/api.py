@@ -1,7 +1,5 @@
 """Shell snippets and parsers for querying a master's own API server, on that master, with the admin certificate."""
 
-from __future__ import annotations
-
 import json
 import shlex
 

@@ -1,7 +1,5 @@
 """The change that restarts a process of an OpenShift master."""
 
-from __future__ import annotations
-
 import shlex
 from dataclasses import dataclass
 

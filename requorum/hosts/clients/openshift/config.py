@@ -4,8 +4,6 @@ Edits use the positions of the YAML nodes, so comments, layout and order are pre
 3.11, roles/openshift_control_plane/templates/master.yaml.v1.j2.
 """
 
-from __future__ import annotations
-
 import dataclasses
 import re
 from collections.abc import Callable, Collection, Mapping, Sequence

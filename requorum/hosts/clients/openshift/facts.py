@@ -1,7 +1,5 @@
 """The facts of an OpenShift master: its configuration, its certificates and tools, and a recovery's files on it."""
 
-from __future__ import annotations
-
 import base64
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace

@@ -1,7 +1,5 @@
 """The object behind the `masters` fixture. It only reads, except for `writes`, which tests an API server."""
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Collection
 from pathlib import PurePosixPath

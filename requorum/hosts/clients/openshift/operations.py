@@ -1,7 +1,5 @@
 """Operations on an OpenShift master's configuration and processes."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping
 
 from requorum.hosts.changes.base import ChangeSequence

@@ -1,7 +1,5 @@
 """OpenShift masters as a `Platform`."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from pathlib import PurePosixPath
 from typing import TYPE_CHECKING, ClassVar

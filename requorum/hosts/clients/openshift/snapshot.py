@@ -1,7 +1,5 @@
 """Save a snapshot through `oc exec`, as the OpenShift 3.11 guide does for a static pod."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from requorum.common.progress import seconds_for

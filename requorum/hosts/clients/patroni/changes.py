@@ -1,7 +1,5 @@
 """Delete Patroni's keys through the WAL of a stopped member."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from requorum.hosts.changes.base import quote

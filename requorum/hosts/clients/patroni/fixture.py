@@ -1,7 +1,5 @@
 """Find the Patroni clusters whose keys a recovery may take back in time, and prepare their removal. Changes nothing."""
 
-from __future__ import annotations
-
 import shlex
 import time
 from collections.abc import Sequence

@@ -1,7 +1,5 @@
 """What a run can do besides the steps of a recovery. The diagnosis plans only with these capabilities."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 

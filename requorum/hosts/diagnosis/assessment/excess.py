@@ -7,8 +7,6 @@ A change of users, roles or leases is a write too, although it does not raise th
 A member that lagged can get a quorum from one that has lost its data, so a quorum does not vouch for every write.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass, field, replace
 

@@ -3,8 +3,6 @@
 Equal IDs show nothing, because a bootstrap, a restore and a copy all keep them.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from typing import NamedTuple

@@ -7,8 +7,6 @@ is chosen.
 This follows `selection` and `versions`. `assessment.survivor` never chooses a member that is found faulty here.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, replace
 from enum import Enum, auto

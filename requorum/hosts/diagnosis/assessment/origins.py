@@ -1,7 +1,5 @@
 """Recognize how a host's data came about. That words the explanation and guides the recommendation."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from requorum.etcd.storage.data_dir import DataDir

@@ -7,8 +7,6 @@ Invariant: such a cluster is forced only if the survivor has every write that th
 members can commit without it, so their WALs are compared again once they are stopped.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
 

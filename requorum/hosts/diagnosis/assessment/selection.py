@@ -1,7 +1,5 @@
 """Ask `decide` which history of the hosts is kept, and word the result."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 

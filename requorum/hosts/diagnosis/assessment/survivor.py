@@ -6,8 +6,6 @@ What a forced start keeps follows `restartAsStandaloneNode` in etcd's etcdserver
 entries above the commit index on disk; some of them may have been acknowledged (docs/design/wal.md).
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass, field, replace
 

@@ -6,8 +6,6 @@ writes that the kept ones lack is replaced only if the loss is accepted, and so 
 This applies within the history that `selection` has kept. `hosts` then counts the rejected members as faulty.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 

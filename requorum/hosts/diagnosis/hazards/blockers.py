@@ -1,7 +1,5 @@
 """Conditions that prevent any verdict, whatever the members' data says. The run stops before it changes anything."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 
 from requorum.common.parsing.secrets import redact_value

@@ -5,8 +5,6 @@ cluster in its open files, and that data is gone once the process exits. A recov
 it does anything else.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from requorum.common import invocation

@@ -3,8 +3,6 @@
 Invariant: while such a host is not declared lost, no refusal asks for a decision that depends on its data.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from requorum.common.decisions import Decisions

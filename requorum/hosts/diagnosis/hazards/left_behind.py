@@ -3,8 +3,6 @@
 Invariant: the advice deletes nothing and leaves the old data where it is. A recovery judges the data before etcd starts.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Sequence
 from shlex import quote
 

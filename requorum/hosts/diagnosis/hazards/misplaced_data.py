@@ -1,7 +1,5 @@
 """Data on a host whose data directory is empty. It may be the member's own, and the newest of the cluster."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Sequence
 from dataclasses import dataclass, replace
 

@@ -1,7 +1,5 @@
 """Give a host's facts to the rule that recognizes an old copy of its member's data."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from requorum.hosts.diagnosis.hazards.misplaced_data import has_unverified_copy

@@ -3,8 +3,6 @@
 Invariant: the open files of another etcd are never taken for the member's, and the run refuses instead of stopping it.
 """
 
-from __future__ import annotations
-
 from requorum.common.problems import Problem
 from requorum.common.wording import command, lines
 from requorum.hosts.facts.host import HostFacts

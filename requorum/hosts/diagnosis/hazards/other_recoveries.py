@@ -4,8 +4,6 @@ Invariant: older data is neither started nor forced until that host is read or d
 accepted writes since.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Sequence
 from dataclasses import replace
 

@@ -3,8 +3,6 @@
 Invariant: `--lost` and `--replace` alone drop no write that the survey has read, wherever on the host it is.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """Old copies of data near an empty data directory. A copy that contains nothing new does not block a recovery."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import NamedTuple
 

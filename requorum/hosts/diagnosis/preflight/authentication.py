@@ -1,7 +1,5 @@
 """Decide whether Requorum can act as a user with the role root, if etcd has authentication enabled."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from requorum.common import bundle

@@ -4,8 +4,6 @@ When any member reaches its quota, etcd raises the NOSPACE alarm, and all member
 even after a restart. `hosts.procedures.quota` repairs that.
 """
 
-from __future__ import annotations
-
 import re
 from shlex import quote
 

@@ -4,8 +4,6 @@ Invariant: it keeps the subject, names, usages, key type and chain of the one th
 signed that one. The common name may be a user of etcd, and clients may use any of the names or trust only the root.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection, Iterable, Sequence
 from dataclasses import dataclass, replace

@@ -1,7 +1,5 @@
 """Find the certificates of a host that expire soon, including those that Requorum does not renew."""
 
-from __future__ import annotations
-
 from datetime import datetime, timedelta
 
 from requorum.common.problems import Problem

@@ -1,7 +1,5 @@
 """Look up a host's certificates by kind: `server`, `peer`, or one of a kubeadm node's client certificates."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import NamedTuple
 from urllib.parse import urlsplit

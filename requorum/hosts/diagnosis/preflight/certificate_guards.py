@@ -3,8 +3,6 @@
 Invariant: a renewal, a repair, a new address and a join all pass these guards before their first change.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection, Iterator, Mapping
 

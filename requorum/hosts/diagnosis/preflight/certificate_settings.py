@@ -4,8 +4,6 @@ Invariant: another file is advised only if it fits the files that stay: a key be
 signed it. While a setting is wrong, no certificate of that host is replaced or called damaged.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import replace
 from difflib import SequenceMatcher

@@ -5,8 +5,6 @@ that created the CA (see `requorum.hosts.facts.pki.ca`): the CN is the host's na
 On a kubeadm node the CN is the member's name, the SAN has the loopback names, and the client certificates are issued too.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace

@@ -1,7 +1,5 @@
 """Compare the clocks of hosts with the control node's."""
 
-from __future__ import annotations
-
 from requorum.common.problems import Problem
 from requorum.etcd.tls.clocks import Clock
 from requorum.hosts.facts.host import HostFacts

@@ -1,7 +1,5 @@
 """Check that a host can be changed safely, and that it can join the cluster."""
 
-from __future__ import annotations
-
 import re
 import shlex
 from collections.abc import Collection, Iterable, Sequence

@@ -1,7 +1,5 @@
 """Advise on the name and the peer URL by which the other members know a host."""
 
-from __future__ import annotations
-
 import re
 from ipaddress import ip_address
 from urllib.parse import urlsplit

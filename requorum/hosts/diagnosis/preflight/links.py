@@ -3,8 +3,6 @@
 Invariant: the network is blamed for a failed link only if neither of its ends explains the failure.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Sequence
 from dataclasses import replace
 

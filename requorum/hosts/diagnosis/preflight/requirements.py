@@ -3,8 +3,6 @@
 Nothing that could have been known may fail after the point of no return. What a step repairs is not a problem here.
 """
 
-from __future__ import annotations
-
 import shlex
 import stat
 from collections.abc import Iterable

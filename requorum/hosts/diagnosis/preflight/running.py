@@ -3,8 +3,6 @@
 Invariant: none of these findings is evidence against the data, so no remedy here gives up a member.
 """
 
-from __future__ import annotations
-
 import ipaddress
 from collections import Counter, defaultdict
 from collections.abc import Callable, Sequence

@@ -1,7 +1,5 @@
 """Check how etcd is run on each host. What is specific to one runtime comes from `HostFacts.advisor`."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from requorum.common.problems import Problem

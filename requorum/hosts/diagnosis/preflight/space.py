@@ -1,7 +1,5 @@
 """Find the file systems that a recovery uses on a host, and check that each has room."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import dataclass, replace
 

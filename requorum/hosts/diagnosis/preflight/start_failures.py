@@ -1,7 +1,5 @@
 """Explain why a member that has its data is not running or accepts no writes."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 
 from requorum.common.parsing.urls import host_of

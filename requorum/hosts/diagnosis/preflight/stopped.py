@@ -4,8 +4,6 @@ Invariant: a failed start is no evidence against the data; only `DataDir.crash` 
 prevents a start only while its cause is known to be still there.
 """
 
-from __future__ import annotations
-
 import hashlib
 import re
 from collections.abc import Sequence

@@ -1,7 +1,5 @@
 """What is lost when the cluster has quorum, or when the data of an earlier recovery's survivor is gone."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, replace
 

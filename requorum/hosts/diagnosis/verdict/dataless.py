@@ -4,8 +4,6 @@ Invariant: the first write needs one thing of such a host, which is that it cann
 old one. Anything else that is wrong there postpones only its own join.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from pathlib import PurePosixPath
 

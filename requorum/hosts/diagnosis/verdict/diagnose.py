@@ -19,8 +19,6 @@ The survivor is chosen in three steps. Each asks `etcd.survival`, which keeps th
 The diagnosis does no I/O, except through `Capabilities.compare`.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from requorum.common.wording import Routine

@@ -1,7 +1,5 @@
 """Describe the classified hosts and members. These lines become `HostDiagnosis.proof`; no decision depends on them."""
 
-from __future__ import annotations
-
 from requorum.common.wording import Routine, as_sentence
 from requorum.etcd.api.member_names import member_name, member_names
 from requorum.hosts.diagnosis.ending import describe_state

@@ -3,8 +3,6 @@
 A new plan gives such a host no role. An unfinished recovery or restore may have fixed its roles without that flag.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from requorum.common import invocation

@@ -4,8 +4,6 @@
 `MemberState`: from `classify_quorum` if a member is healthy, otherwise from `classify_outage`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass, replace
 from enum import Enum, auto

@@ -1,7 +1,5 @@
 """Give the hosts' service logs to the rule that finds the period in which writes can be missing."""
 
-from __future__ import annotations
-
 import math
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """What the members that have moved mean for the verdict. `hosts.diagnosis.addresses` recognizes a move."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable
 from dataclasses import replace
 from ipaddress import ip_address

@@ -1,7 +1,5 @@
 """The work that has failed in a run, and that is left for a later one because the first write does not need it."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, replace
 

@@ -5,8 +5,6 @@ every committed write. The reached voters without data are fenced first, and the
 A reverted disk breaks that guarantee, so data that shows later commits is replaced only if the loss is accepted.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass, replace
 

@@ -1,7 +1,5 @@
 """The result of a diagnosis of hosts: what each of them has, and what becomes of it."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass
 

@@ -5,8 +5,6 @@ matters for safety: a later rule relies on the earlier ones having passed, and i
 earlier rule protects. The lists are at the end of this module.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import replace
 from shlex import quote

@@ -5,8 +5,6 @@ cannot have a write that the inspected members lack. A member announces its name
 starts, so a quorum knows of every start. Without quorum the WALs must show it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Sequence
 
 from requorum.etcd.api.responses import Member

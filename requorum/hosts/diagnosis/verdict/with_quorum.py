@@ -1,7 +1,5 @@
 """Plan for a cluster that has quorum. It keeps serving: members are started, removed or added, and never forced."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Sequence
 from dataclasses import replace
 

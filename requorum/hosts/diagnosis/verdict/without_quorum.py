@@ -1,7 +1,5 @@
 """Plan for a cluster in which no member is healthy: start the members that have their data, or else force the survivor."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from requorum.audit.journal.records import ForcedLog

@@ -4,8 +4,6 @@ Invariant: a missing answer alone never makes a process hung. A firewall, a wron
 look the same. It must also make no progress, and either never be scheduled or ignore a request that has reached it.
 """
 
-from __future__ import annotations
-
 import re
 from dataclasses import dataclass
 from enum import Enum, auto

@@ -1,7 +1,5 @@
 """Find a member's data when it is not in the configured place: behind symbolic links, or in a nearby directory."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Final
 

@@ -3,8 +3,6 @@
 Access is tried as that user instead of being derived from owners and modes, so groups and ACLs count.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from requorum.common.shell import shell_script

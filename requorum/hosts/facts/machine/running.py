@@ -3,8 +3,6 @@
 The configuration is no substitute. It may have changed since the start, and a supervisor adds variables and limits.
 """
 
-from __future__ import annotations
-
 import ipaddress
 import re
 import shlex

@@ -1,7 +1,5 @@
 """Read the machine under a member: user, clock, disk space, directories, ports and tool versions."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace

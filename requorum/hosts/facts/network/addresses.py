@@ -1,7 +1,5 @@
 """A host's addresses, and what follows when its member is listed with other peer URLs than it has now."""
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Iterable, Mapping
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Probe the members' peer URLs as etcd would: from its network namespace, with its names and its certificates."""
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass

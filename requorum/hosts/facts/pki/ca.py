@@ -3,8 +3,6 @@
 Source: openshift-ansible, roles/etcd/defaults and roles/etcd/templates/openssl_append.j2. No private key leaves its host.
 """
 
-from __future__ import annotations
-
 import base64
 from dataclasses import dataclass
 from datetime import datetime

@@ -1,7 +1,5 @@
 """The working files for a host's new certificates, kept until it has joined. No private key leaves the host."""
 
-from __future__ import annotations
-
 import base64
 from dataclasses import dataclass
 

@@ -1,7 +1,5 @@
 """Read a member's TLS certificates on its host. No private key leaves that host."""
 
-from __future__ import annotations
-
 import base64
 import re
 from collections.abc import Mapping

@@ -1,7 +1,5 @@
 """The certificates that kubeadm has made for a node, besides etcd's own. No private key leaves its host."""
 
-from __future__ import annotations
-
 import base64
 import posixpath
 from collections.abc import Sequence

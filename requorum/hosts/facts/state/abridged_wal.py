@@ -11,8 +11,6 @@ abridge_wal.pl sends lines, each followed by the bytes that it announces:
     proof BYTES                                      the end
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 from dataclasses import dataclass

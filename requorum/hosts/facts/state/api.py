@@ -1,7 +1,5 @@
 """Ask a host's member for its member list, its status, its health and its hash."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from requorum.common.shell import shell_script

@@ -4,8 +4,6 @@ A supervisor forgets the last end when it starts etcd again, so its log or its e
 adds what they lack. Both are reduced to one list of timed lines, which is then split into runs.
 """
 
-from __future__ import annotations
-
 import posixpath
 import re
 from collections.abc import Iterator, Mapping

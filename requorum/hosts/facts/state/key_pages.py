@@ -6,8 +6,6 @@ start and an end. These bounds come from a sample of the database file, in which
 Any bounds cover all keys, so a poor sample can make a page larger, but cannot hide a difference.
 """
 
-from __future__ import annotations
-
 import base64
 from collections.abc import Iterable
 

@@ -1,7 +1,5 @@
 """Whether a member has authentication enabled, and the certificate with which Requorum connects to it."""
 
-from __future__ import annotations
-
 import base64
 import shlex
 

@@ -1,7 +1,5 @@
 """Read the service log of a host's member: its crashes, the errors of its present process, and its contact with its peers."""
 
-from __future__ import annotations
-
 import re
 from shlex import quote
 

@@ -4,8 +4,6 @@ Source: etcd's etcdctl/ctlv2, 3.2 to 3.5. etcd 3.2 and 3.3 serve the v2 API by d
 `enable-v2`, and 3.6 not at all.
 """
 
-from __future__ import annotations
-
 import re
 from dataclasses import dataclass
 

@@ -3,8 +3,6 @@
 etcd preallocates 64 MB for each segment, and most of that is often zeros.
 """
 
-from __future__ import annotations
-
 import re
 import shlex
 from collections.abc import Iterable

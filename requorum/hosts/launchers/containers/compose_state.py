@@ -1,7 +1,5 @@
 """Read the state of a Compose service, in the terms of a systemd unit."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from requorum.common.shell import assign, shell_script

@@ -4,8 +4,6 @@ No `docker` command runs while Docker is stopped, because docker.socket would st
 containers are then read from Docker's own files.
 """
 
-from __future__ import annotations
-
 import base64
 import json
 import posixpath

@@ -4,8 +4,6 @@ Edits use the positions of the YAML nodes, so the key order and layout that the 
 The reference manifest is roles/etcd/files/etcd.yaml in openshift-ansible 3.11.
 """
 
-from __future__ import annotations
-
 import hashlib
 from dataclasses import dataclass, field
 from functools import lru_cache

@@ -1,7 +1,5 @@
 """Find host directories that etcd sees under another path: container and pod volumes, and a unit's BindPaths=."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from posixpath import normpath
 from string import Template

@@ -1,7 +1,5 @@
 """Read the state of etcd's static pod: its manifest, its process and the node service."""
 
-from __future__ import annotations
-
 import base64
 import binascii
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Where each installer keeps etcd's static pod, and which service runs it."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Literal
 

@@ -4,8 +4,6 @@ The survey attaches the host's runtime to its facts as `HostFacts.advisor`, so t
 which runtimes exist. The implementations are in `requorum.hosts.runtimes`.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import ClassVar, Protocol, TypeVar
 

@@ -1,7 +1,5 @@
 """Find the other programs that end when etcd is stopped: those in its container, or in the unit that is stopped. No I/O."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection
 

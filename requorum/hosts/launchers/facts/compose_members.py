@@ -3,8 +3,6 @@
 Requorum would fence only one of them. The project's files decide, because a failed member may have no container.
 """
 
-from __future__ import annotations
-
 import json
 import re
 import shlex

@@ -3,8 +3,6 @@
 Compose's output and its errors may contain the secrets of any service, so neither is recorded.
 """
 
-from __future__ import annotations
-
 import hashlib
 import json
 import re

@@ -1,7 +1,5 @@
 """Read the files that carry a member's settings, byte for byte."""
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Iterable
 

@@ -3,8 +3,6 @@
 Invariant: the commands overwrite nothing, and re-create the container only once the next one will find a whole copy.
 """
 
-from __future__ import annotations
-
 import posixpath
 from collections.abc import Sequence
 from dataclasses import dataclass

@@ -4,8 +4,6 @@ A wrong guess at a volume's path would make a stopped member look empty. The con
 if the engine cannot be asked. The questions are for `config_files.command`.
 """
 
-from __future__ import annotations
-
 import json
 import shlex
 from collections.abc import Iterable

@@ -4,8 +4,6 @@ The command interprets nothing. It prints every unit that may run etcd and every
 usually more than is needed. Certificates and keys are never printed.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """The errors of working out how a host runs etcd."""
 
-from __future__ import annotations
-
 import json
 import shlex
 from collections.abc import Mapping

@@ -4,8 +4,6 @@ What is found here explains a host without a member of a supported kind. It neve
 external etcd on its own host, and any host may have an old container.
 """
 
-from __future__ import annotations
-
 import posixpath
 import re
 import shlex

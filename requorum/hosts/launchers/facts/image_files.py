@@ -3,8 +3,6 @@
 Nothing is run in a container: etcd's official images have no shell.
 """
 
-from __future__ import annotations
-
 from requorum.common.shell import assign, shell_script
 from requorum.etcd.config.docker import STORAGE_CONF
 from requorum.hosts.launchers.facts.runtime import BIN_DIRECTORIES

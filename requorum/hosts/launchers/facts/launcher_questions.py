@@ -1,7 +1,5 @@
 """Ask a host the questions of launchers.sh, and read the answers. They may contain secrets, and are never recorded."""
 
-from __future__ import annotations
-
 import posixpath
 import re
 import shlex

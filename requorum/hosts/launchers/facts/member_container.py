@@ -3,8 +3,6 @@
 Invariant: a mere likeness never outweighs an etcd process, and never chooses between two containers.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Follow a launcher's commands to etcd, also through the programs that change the user or detach. No I/O."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace

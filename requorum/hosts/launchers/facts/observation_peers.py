@@ -3,8 +3,6 @@
 Invariant: a suggestion counts only with evidence from the member's own host. A fence in the wrong directory does not hold.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection, Sequence
 

@@ -1,7 +1,5 @@
 """The settings of a member whose definition Requorum cannot edit, and the program that starts that member."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Mapping
 from dataclasses import asdict, dataclass, field, replace

@@ -3,8 +3,6 @@
 Invariant: the state of such a cluster is unknown. So advice that loses data states its condition, and follows the milder ways.
 """
 
-from __future__ import annotations
-
 import posixpath
 import re
 import shlex

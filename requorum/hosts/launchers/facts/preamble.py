@@ -4,8 +4,6 @@ No command parses etcd's configuration on the host. The survey interprets it on 
 the host's `Remote`, which exports it to every script.
 """
 
-from __future__ import annotations
-
 import posixpath
 from collections.abc import Sequence
 

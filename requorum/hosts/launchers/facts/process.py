@@ -1,7 +1,5 @@
 """Read the etcd processes on a host: what is really running, whatever the configuration says."""
 
-from __future__ import annotations
-
 import base64
 from collections.abc import Mapping
 from dataclasses import dataclass, field

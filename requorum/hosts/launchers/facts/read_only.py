@@ -1,7 +1,5 @@
 """Notice that etcd's definition is read-only by design, as on NixOS. A recovery then changes only data."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from contextlib import suppress
 

@@ -3,8 +3,6 @@
 A unit is chosen only if the choice is clear. Picking the wrong one would stop, or force, another cluster's etcd.
 """
 
-from __future__ import annotations
-
 import re
 import shlex
 from collections.abc import Collection, Sequence

@@ -3,8 +3,6 @@
 OpenShift's paths and unit names come from openshift-ansible 3.11: roles/etcd and its template etcd.docker.service.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from typing import Literal
 

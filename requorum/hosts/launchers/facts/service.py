@@ -1,7 +1,5 @@
 """Read the state of what runs etcd: a systemd unit, or a static pod or Compose service described in the terms of a unit."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 from dataclasses import dataclass, field, replace

@@ -3,8 +3,6 @@
 It runs as root with an empty environment, so it lacks whatever etcd has inherited from a shell or from cron.
 """
 
-from __future__ import annotations
-
 import re
 from shlex import quote
 

@@ -3,8 +3,6 @@
 Invariant: unless the operator names it, a launcher stops nothing but this member. If two could be meant, neither is chosen.
 """
 
-from __future__ import annotations
-
 from abc import ABC, abstractmethod
 from dataclasses import dataclass
 from typing import ClassVar

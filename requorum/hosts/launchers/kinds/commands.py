@@ -1,7 +1,5 @@
 """The inventory's `start_command` and `stop_command`, which may be anything."""
 
-from __future__ import annotations
-
 import shlex
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """A Docker or Podman container that nothing but its engine starts, as after `docker run`."""
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Sequence
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """List the kinds of launcher."""
 
-from __future__ import annotations
-
 from pkgutil import resolve_name
 
 from requorum.hosts.launchers.facts.observed import Launcher

@@ -3,8 +3,6 @@
 A function that reads files or answers may raise UnreadFileError. Discovery then asks the host, and calls it again.
 """
 
-from __future__ import annotations
-
 import re
 import shlex
 from collections.abc import Sequence

@@ -1,7 +1,5 @@
 """A program of supervisord. It is read from the configuration files, whether supervisord is running or not."""
 
-from __future__ import annotations
-
 import configparser
 import posixpath
 import re

@@ -1,7 +1,5 @@
 """A systemd unit that runs nothing but the member, with settings that Requorum cannot follow or edit."""
 
-from __future__ import annotations
-
 import re
 import shlex
 

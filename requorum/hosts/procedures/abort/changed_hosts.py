@@ -3,8 +3,6 @@
 Invariant: an abort undoes only what the recovery did. It neither brings back nor demands the rest of the original state.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, replace
 
 from requorum.etcd.config.editable import checksums

@@ -1,7 +1,5 @@
 """The abort as a procedure: what it plans, what the operator confirms, and how it ends."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Iterator
 from dataclasses import replace
 

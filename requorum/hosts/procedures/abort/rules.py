@@ -5,8 +5,6 @@ member. In a restore, it is the first start on the restored data. Everything bef
 recovery can only be finished.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 

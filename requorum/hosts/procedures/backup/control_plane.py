@@ -1,7 +1,5 @@
 """Find the files from which kubeadm can rebuild a control plane, by the flags in its manifests."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from shlex import join

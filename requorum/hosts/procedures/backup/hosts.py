@@ -4,8 +4,6 @@ A process at the end of the SSH connection owns that directory, and removes it w
 leaves nothing. After a power loss the next backup removes it.
 """
 
-from __future__ import annotations
-
 import re
 import time
 from collections.abc import Iterable, Iterator, Mapping, Sequence

@@ -1,7 +1,5 @@
 """Fill a backup from the hosts: a snapshot, the v2 data and the configuration of each host."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Sequence
 from concurrent.futures import ThreadPoolExecutor, wait
 from contextlib import ExitStack, closing

@@ -3,8 +3,6 @@
 Invariant: the test passes only if etcd has served the data of the newest finished backup, and that backup is recent enough.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Sequence
 from contextlib import ExitStack, closing

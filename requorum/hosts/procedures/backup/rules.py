@@ -4,8 +4,6 @@ Invariant: a snapshot is taken only from a voter that has just served a lineariz
 acknowledged before the backup began.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 
 from requorum.common import invocation

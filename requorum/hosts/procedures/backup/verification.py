@@ -1,7 +1,5 @@
 """Verify a backup of `requorum backup`: its new files, and later the stored ones against its manifest."""
 
-from __future__ import annotations
-
 import errno
 import os
 import tarfile

@@ -7,8 +7,6 @@ the database records that compaction. The WAL's writes must be applied first, or
 their clients were told. See docs/design/revision-bump.md.
 """
 
-from __future__ import annotations
-
 import base64
 import re
 from dataclasses import dataclass, field, replace

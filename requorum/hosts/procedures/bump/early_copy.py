@@ -7,8 +7,6 @@ A member without a leader appends no entries, but it saves its commit index only
 index that the survivor's own WAL is going to have.
 """
 
-from __future__ import annotations
-
 import os
 from concurrent.futures import Future
 from dataclasses import dataclass, field, fields, replace

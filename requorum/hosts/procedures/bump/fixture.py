@@ -1,7 +1,5 @@
 """The bump as its steps see it. Changes nothing but a copy of the data."""
 
-from __future__ import annotations
-
 import shlex
 
 from requorum.audit.journal.records import Noted

@@ -1,7 +1,5 @@
 """Force the survivor, or bump its revision, on a copy of its data. `hosts.facts.bump` describes the stages."""
 
-from __future__ import annotations
-
 from requorum.etcd.bump import DatabaseBump
 from requorum.etcd.restore import Restore
 from requorum.hosts.diagnosis.preflight.capacity import database_bytes, seconds_to_load

@@ -1,7 +1,5 @@
 """Decide on the revision bump after a forced start, and on its method. Changes nothing."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from functools import partial
 

@@ -4,8 +4,6 @@ The certificates match those of the Ansible installer (roles/etcd/tasks/certific
 which however creates the keys on the CA's host and copies them. On a kubeadm node they match kubeadm's.
 """
 
-from __future__ import annotations
-
 import hashlib
 import re
 import shlex

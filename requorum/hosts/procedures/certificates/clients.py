@@ -3,8 +3,6 @@
 They are named, not renewed: their users and copies are unknown, and an expiry may be meant to end someone's access.
 """
 
-from __future__ import annotations
-
 import base64
 import posixpath
 import shlex

@@ -1,7 +1,5 @@
 """Issue certificates for a host: request them there, sign them on the CA's host, and install them."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from requorum.hosts.changes.files import WriteFile

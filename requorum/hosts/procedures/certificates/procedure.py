@@ -7,8 +7,6 @@ Invariant: a member that is running is not stopped, replaced or forced because i
 outlive its certificates, so it may be serving in a quorum.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator, Mapping
 from dataclasses import replace
 

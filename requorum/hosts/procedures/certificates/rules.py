@@ -3,8 +3,6 @@
 A replacement is signed by a CA that the host already trusts. No CA bundle is changed, so a host of another cluster stays out.
 """
 
-from __future__ import annotations
-
 import posixpath
 from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass, replace

@@ -3,8 +3,6 @@
 etcd cannot be asked whether either change is needed. Both are harmless to repeat, so they are applied every time.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 
 from requorum.etcd.api.client import EtcdClient

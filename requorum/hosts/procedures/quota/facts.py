@@ -1,7 +1,5 @@
 """Read how much of a member's database is live data, and how far it is compacted. This changes nothing."""
 
-from __future__ import annotations
-
 import base64
 import shlex
 from collections.abc import Iterable, Iterator

@@ -1,7 +1,5 @@
 """Free space in the database, and raise its quota."""
 
-from __future__ import annotations
-
 from requorum.hosts.changes.membership import DisarmNoSpace
 from requorum.hosts.diagnosis.preflight.capacity import QUOTA, configured_quota, has_quota_flag, seconds_to_load
 from requorum.hosts.facts.host import HostFacts

@@ -3,8 +3,6 @@
 The alarm is disarmed only once every member's database is below its quota. Otherwise the next write would raise it again.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import replace
 

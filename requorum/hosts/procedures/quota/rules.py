@@ -1,7 +1,5 @@
 """Decide whether a cluster has run out of space, and whether its data will fit the quota after a repair."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 
 from requorum.common.decisions import Decisions

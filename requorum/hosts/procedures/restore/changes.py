@@ -3,8 +3,6 @@
 `hosts.facts.restore` describes the stages. In every change, `staging` is the staging directory's path without the stage.
 """
 
-from __future__ import annotations
-
 import base64
 import shlex
 from contextlib import suppress

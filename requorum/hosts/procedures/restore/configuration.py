@@ -3,8 +3,6 @@
 Requorum cannot survey, lock or roll back such a host, and the operator must first install etcd there. So it prints the commands.
 """
 
-from __future__ import annotations
-
 import shlex
 import stat
 import tarfile

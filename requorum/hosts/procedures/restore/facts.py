@@ -1,7 +1,5 @@
 """Read what the diagnosis needs to compare the hosts' data with a snapshot. Changes nothing."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from dataclasses import replace
 

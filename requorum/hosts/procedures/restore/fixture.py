@@ -1,7 +1,5 @@
 """The restore that a run carries out, as its steps see it, and the comparison of its members with the snapshot."""
 
-from __future__ import annotations
-
 import re
 import shlex
 from collections.abc import Callable, Iterable, Mapping, Sequence

@@ -1,7 +1,5 @@
 """Restore a snapshot on one host: stage it, put it in place of the old data, start etcd on it, or roll that back."""
 
-from __future__ import annotations
-
 from pathlib import PurePosixPath
 
 from requorum.etcd.api.responses import Member

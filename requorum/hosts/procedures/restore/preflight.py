@@ -1,7 +1,5 @@
 """Check that a host can become an initial member of a restored cluster, and decide on the revision bump."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Sequence
 from datetime import datetime
 

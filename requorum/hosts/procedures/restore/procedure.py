@@ -1,7 +1,5 @@
 """The restore: start a new cluster on every host from the snapshot that `--restore` names."""
 
-from __future__ import annotations
-
 import os
 import time
 from collections.abc import Callable, Collection, Iterator, Mapping

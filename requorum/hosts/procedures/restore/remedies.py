@@ -1,7 +1,5 @@
 """Put the advice to restore or to salvage into a refusal."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import replace
 from pathlib import Path

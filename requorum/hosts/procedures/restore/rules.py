@@ -8,8 +8,6 @@ beyond the snapshot's revision, users, roles or leases. Damaged data is no loss,
 read.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from pathlib import PurePosixPath

@@ -3,8 +3,6 @@
 This is a precondition. If it fails, whatever it has put on a host is removed again.
 """
 
-from __future__ import annotations
-
 import json
 import re
 import threading

@@ -1,7 +1,5 @@
 """What the steps need from this subject. A host that starts a plain etcd imports nothing else of it."""
 
-from __future__ import annotations
-
 import re
 from typing import TYPE_CHECKING
 

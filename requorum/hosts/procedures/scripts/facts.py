@@ -1,7 +1,5 @@
 """Read the commands and scripts that start a member, on its host and in its container."""
 
-from __future__ import annotations
-
 import re
 import shlex
 from collections.abc import Collection, Mapping

@@ -9,8 +9,6 @@ A start can fail in three ways, and each is returned as problems:
 Any other failure, such as a lost connection, is raised as ChangeStoppedError.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Mapping
 from dataclasses import replace
 

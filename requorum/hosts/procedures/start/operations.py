@@ -1,7 +1,5 @@
 """Start a stopped member with the data that it has."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from requorum.hosts.changes.data_dir import GiveDirectory

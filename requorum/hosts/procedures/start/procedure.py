@@ -1,7 +1,5 @@
 """The repair that starts stopped members, after it has corrected the owner and mode of their data."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterator, Mapping
 from dataclasses import replace

@@ -5,8 +5,6 @@ change while they were copied, the binary is of the data's release, and it start
 proves nothing.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import replace
 

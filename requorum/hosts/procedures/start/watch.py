@@ -3,8 +3,6 @@
 Invariant: an old log only decides how long to watch. A member is reported only if it ends while it is watched.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Iterable
 from dataclasses import replace

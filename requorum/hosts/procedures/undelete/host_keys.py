@@ -1,7 +1,5 @@
 """The sources of old keys on hosts."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from itertools import pairwise
 from shlex import quote

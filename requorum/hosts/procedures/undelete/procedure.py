@@ -1,7 +1,5 @@
 """The undelete on hosts."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import PurePosixPath

@@ -1,7 +1,5 @@
 """Back up a v2 store with `etcdctl backup`, and list the keys of each copy in a sandbox etcd."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from requorum.common.parsing.backup_names import SUMS

@@ -1,7 +1,5 @@
 """Back up a member's v2 store."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from requorum.hosts.diagnosis.preflight.capacity import seconds_to_load

@@ -3,8 +3,6 @@
 Nothing depends on this attempt. The step that saves the snapshot finds it complete, or saves it then.
 """
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Sequence
 from contextlib import suppress

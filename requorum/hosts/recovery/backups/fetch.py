@@ -6,8 +6,6 @@ archive. The controller fetches in the background, and a late step does whatever
 A redundant backup stays on its host. Only if the run ends without its final snapshot, the survivor's is fetched after all.
 """
 
-from __future__ import annotations
-
 import fcntl
 import os
 import re

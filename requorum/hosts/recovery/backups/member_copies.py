@@ -1,7 +1,5 @@
 """Verify that the backup of a member's data is complete and readable. Changes nothing."""
 
-from __future__ import annotations
-
 import re
 import shlex
 from pathlib import PurePosixPath

@@ -3,8 +3,6 @@
 Invariant: a copy is redundant only if this run has read the data in it, and has found that to be part of the kept history.
 """
 
-from __future__ import annotations
-
 from requorum.hosts.diagnosis.assessment.hosts import DataStatus
 from requorum.hosts.recovery.discarded.rules import find_discarding_hosts
 from requorum.hosts.recovery.roles import Role

@@ -1,7 +1,5 @@
 """Provide the kept and the discarded data of hosts. Nothing on a host is changed."""
 
-from __future__ import annotations
-
 import os
 import shlex
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Decide on which hosts a run discards data that may have keys of its own."""
 
-from __future__ import annotations
-
 from requorum.common.consent import LossKind
 from requorum.hosts.diagnosis.assessment.capabilities import HISTORIES, REPLACE
 from requorum.hosts.diagnosis.assessment.hosts import CRASHES, UNREADABLE, DataStatus

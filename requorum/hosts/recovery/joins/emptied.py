@@ -4,8 +4,6 @@ The steps are chosen before any of them runs, so each later step for joiners is 
 unless the journal shows that the host's settings were learned. Every process of the run decides that for itself.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from requorum.audit.journal.records import StepEnded

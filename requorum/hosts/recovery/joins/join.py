@@ -3,8 +3,6 @@
 A voter that does not respond can stop all writes.
 """
 
-from __future__ import annotations
-
 import json
 import shlex
 import threading

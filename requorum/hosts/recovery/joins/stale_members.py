@@ -3,8 +3,6 @@
 Before the forced start, such a host stops the run. After it, the host is fenced and its data is compared with the survivor's.
 """
 
-from __future__ import annotations
-
 import shlex
 import socket
 import time

@@ -4,8 +4,6 @@ Docker may restart only a container that has the current settings and is not for
 it was created with, so every start creates a new one. Compose hands anonymous volumes on to it.
 """
 
-from __future__ import annotations
-
 import posixpath
 from dataclasses import dataclass
 

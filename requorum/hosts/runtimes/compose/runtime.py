@@ -1,7 +1,5 @@
 """etcd as a service of a Docker Compose project, which Docker restarts without a systemd unit of its own."""
 
-from __future__ import annotations
-
 import shlex
 from dataclasses import dataclass
 from typing import cast

@@ -10,8 +10,6 @@ A launcher's script may remove the fence or the data. If that is seen, the launc
 A launcher's script may also add or remove members, so every start is behind the barrier of barrier.sh.
 """
 
-from __future__ import annotations
-
 import base64
 from dataclasses import dataclass, field
 

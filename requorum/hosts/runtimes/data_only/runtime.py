@@ -1,7 +1,5 @@
 """etcd under a launcher whose settings Requorum cannot edit. Every member always starts with its original command."""
 
-from __future__ import annotations
-
 import shlex
 from dataclasses import dataclass
 from typing import cast

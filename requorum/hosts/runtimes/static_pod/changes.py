@@ -1,7 +1,5 @@
 """Changes to OpenShift's etcd pod: move or edit its manifest, and wait for the node service. kubeadm's pod shares the moves."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, replace
 from typing import ClassVar
 

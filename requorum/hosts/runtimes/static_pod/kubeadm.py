@@ -3,8 +3,6 @@
 An edit of the manifest replaces the pod, so settings are edited only while it is parked. The probes are never edited.
 """
 
-from __future__ import annotations
-
 import re
 import shlex
 from dataclasses import dataclass, replace

@@ -5,8 +5,6 @@ other pod of that name. One that has seen a container fail waits up to five minu
 only in its memory, as is its count of failed probes. So these changes restart the kubelet, which leaves containers running.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from requorum.common.shell import assign, call, shell_script

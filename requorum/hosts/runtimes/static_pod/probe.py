@@ -4,8 +4,6 @@ The probe checks the health of the cluster. Without a quorum it fails, and the n
 middle of the recovery.
 """
 
-from __future__ import annotations
-
 from requorum.etcd.versions import capabilities
 from requorum.hosts.changes.files import RemoveFile
 from requorum.hosts.diagnosis.preflight.runtime import needs_restart_on_abort

@@ -1,7 +1,5 @@
 """Problems with the manifest of etcd's static pod, and with the node service that runs it."""
 
-from __future__ import annotations
-
 from requorum.common.problems import Problem
 from requorum.hosts.diagnosis.preflight.start_failures import lacks_usable_data
 from requorum.hosts.diagnosis.wording import etcdctl

@@ -3,8 +3,6 @@
 A manifest outside the manifest directory is not run, even after a reboot. Stopping etcd therefore also fences it.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from requorum.common.parsing.env_file import Dialect

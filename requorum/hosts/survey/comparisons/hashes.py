@@ -4,8 +4,6 @@ The member hashes its own store. The file's hash was saved when it was copied, o
 file's host. This can only confirm. After any other result, the caller fetches the file and compares the keys.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor

@@ -4,8 +4,6 @@ A survivor lacks nothing if it had the other history's keys and values at that h
 A member with quorum is asked. For any other, the database is fetched and the rest of its WAL is applied to a model.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from contextlib import suppress
 

@@ -3,8 +3,6 @@
 The member lists its keys in pages, and its host hashes each page. Only a page that differs from the file is fetched.
 """
 
-from __future__ import annotations
-
 import base64
 import hashlib
 import json

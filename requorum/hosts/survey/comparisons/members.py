@@ -4,8 +4,6 @@ A linearizable read returns at least the revision that any member has reported b
 skipped writes. The others are compared by their hashes at one revision.
 """
 
-from __future__ import annotations
-
 import base64
 import json
 from collections.abc import Iterator, Mapping, Sequence

@@ -5,8 +5,6 @@ revision bump. etcd's hash is a CRC-32C of the records in the order of their rev
 Requorum's test key, etcd hashes that revision instead, and the one known record is taken off the end of the checksum.
 """
 
-from __future__ import annotations
-
 import base64
 import json
 from dataclasses import dataclass, replace

@@ -1,7 +1,5 @@
 """The first part of a host's survey: find out how it runs etcd, and refuse one that is for another tool. Changes nothing."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, replace
 from typing import NamedTuple, TypeVar

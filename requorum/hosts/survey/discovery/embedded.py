@@ -4,8 +4,6 @@ Invariant: Requorum never stops or starts such a program. The data-only fence is
 embedded etcd skips.
 """
 
-from __future__ import annotations
-
 import posixpath
 import shlex
 

@@ -1,7 +1,5 @@
 """Decide whether unknown settings have to be asked for. Those of an emptied host do not. Changes nothing."""
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Collection, Sequence
 from dataclasses import replace

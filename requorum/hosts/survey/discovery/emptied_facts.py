@@ -4,8 +4,6 @@ Invariant: a host counts as emptied only after a complete search. Data that cann
 which is not mounted, is not absent.
 """
 
-from __future__ import annotations
-
 import posixpath
 import shlex
 from collections.abc import Collection

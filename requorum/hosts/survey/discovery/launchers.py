@@ -4,8 +4,6 @@ Invariant: if two launchers could be meant, neither is chosen.
 Every function may raise UnreadFileError, after which the caller asks the host and calls again.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection
 from dataclasses import replace

@@ -4,8 +4,6 @@ The sources count in this order: the inventory, the process, the launcher's pres
 (whichever is newer), the data, and the other members.
 """
 
-from __future__ import annotations
-
 import posixpath
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Read each source of a member's settings on its host: the process, the launcher's definition, the log and the record."""
 
-from __future__ import annotations
-
 import posixpath
 import re
 import shlex

@@ -4,8 +4,6 @@ A backup is visible only while it is complete: its manifest appears last and dis
 Every method raises OSError if the store fails.
 """
 
-from __future__ import annotations
-
 import time
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterator

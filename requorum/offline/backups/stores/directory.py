@@ -1,7 +1,5 @@
 """Backups in a directory on the control node."""
 
-from __future__ import annotations
-
 import os
 import shutil
 from collections.abc import Iterator

@@ -6,8 +6,6 @@ process. Files count as the remains of a killed process only if they have such a
 Objects are streamed in bounded memory. boto3's own transfers cannot be written to or read from.
 """
 
-from __future__ import annotations
-
 import errno
 import io
 import os

@@ -4,8 +4,6 @@ Every failure becomes a StoreError in our own words. The texts of boto3 may cont
 A server's message is quoted without them.
 """
 
-from __future__ import annotations
-
 import base64
 import errno
 import hashlib

@@ -3,8 +3,6 @@
 Equal IDs do not show a shared history, because a cluster that is created again from the same configuration has the same ones.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from itertools import combinations, product
 

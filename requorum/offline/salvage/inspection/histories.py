@@ -4,8 +4,6 @@ Invariant: a snapshot takes the place of a member only if it is shown to continu
 hides how two inputs are related, one counts as older only if nothing contradicts that, and the output says so.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace

@@ -1,7 +1,5 @@
 """Inspect the files of one member, or a single database, and predict what etcd would do with them."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Sequence
 from contextlib import ExitStack, suppress
 from dataclasses import dataclass, field, replace

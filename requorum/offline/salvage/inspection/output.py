@@ -1,7 +1,5 @@
 """The result of an inspection, for a terminal and as JSON. Neither contains a key's value."""
 
-from __future__ import annotations
-
 import textwrap
 from collections.abc import Iterable, Iterator, Sequence
 from datetime import UTC, datetime

@@ -1,7 +1,5 @@
 """Predict whether `requorum salvage` would rescue keys, and with which result. Writes nothing."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import asdict
 from typing import Any

@@ -1,7 +1,5 @@
 """Say what fills a database. An inspection and the repairs of a full quota use the same words."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from requorum.common.parsing.utf8 import escape

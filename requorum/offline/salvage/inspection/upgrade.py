@@ -1,7 +1,5 @@
 """Find what would break an upgrade to etcd 3.6 in local files."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Verify a snapshot file, and describe the result as `requorum verify` shows it."""
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Callable, Sequence
 from pathlib import Path

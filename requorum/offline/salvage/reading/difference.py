@@ -1,7 +1,5 @@
 """Compare the keys of two sources. A key has changed if its value differs; revisions and leases do not count."""
 
-from __future__ import annotations
-
 import heapq
 import re
 from collections import Counter

@@ -1,7 +1,5 @@
 """Write keys as `etcdctl get` does."""
 
-from __future__ import annotations
-
 import json
 from base64 import b64encode
 from collections.abc import Iterable, Iterator

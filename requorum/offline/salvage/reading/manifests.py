@@ -3,8 +3,6 @@
 Of the kinds that are stored as protobuf, only Secret and ConfigMap are known, by the field numbers of core/v1.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from base64 import b64encode

@@ -4,8 +4,6 @@ Two copies of a cluster share most of their records. Both are therefore read sid
 revisions. If the newest record of a key is one that both have, its value is never decoded.
 """
 
-from __future__ import annotations
-
 import sqlite3
 from array import array
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Read the revisions that the newest database lacks, from the same bases and WALs as `requorum history`."""
 
-from __future__ import annotations
-
 from contextlib import ExitStack
 from dataclasses import replace
 from functools import cached_property

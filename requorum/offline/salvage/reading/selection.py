@@ -1,7 +1,5 @@
 """Find some keys of a source at a revision, in bounded memory."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from itertools import chain, islice
 

@@ -6,8 +6,6 @@ that was overwritten or deleted later is not lost.
 Every write in a WAL counts. The commit index on disk lags behind, so the last writes may have been acknowledged.
 """
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Iterator
 from dataclasses import replace

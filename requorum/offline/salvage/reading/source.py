@@ -3,8 +3,6 @@
 Invariant: the entries up to `commit` are known to be committed. Whatever is damaged, guessed or left out is reported.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, closing, contextmanager, suppress
 from dataclasses import dataclass, field, replace

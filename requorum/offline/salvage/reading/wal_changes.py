@@ -1,7 +1,5 @@
 """Apply the WAL entries of a source, and say which writes to the requested keys are left out."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import suppress
 from typing import NamedTuple

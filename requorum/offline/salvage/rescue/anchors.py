@@ -3,8 +3,6 @@
 An anchor is an entry that puts a key and value which occur once in the WAL, and at one revision in the pages.
 """
 
-from __future__ import annotations
-
 import zlib
 from bisect import bisect_left
 from collections.abc import Iterable, Iterator

@@ -1,7 +1,5 @@
 """Write a new bbolt file from sorted items. Memory holds only one unfinished page for each level of the tree."""
 
-from __future__ import annotations
-
 import os
 import struct
 from collections.abc import Iterable, Mapping

@@ -1,7 +1,5 @@
 """Read the root pages of a damaged database, and the buckets other than `key`."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 from contextlib import suppress

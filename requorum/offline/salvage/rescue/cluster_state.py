@@ -1,7 +1,5 @@
 """The leases, alarms, users and roles of a rescue, which also decide whether etcd refused a write."""
 
-from __future__ import annotations
-
 import base64
 import hashlib
 from collections.abc import Callable, Sequence

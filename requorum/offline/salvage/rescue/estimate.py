@@ -7,8 +7,6 @@ versions that were written since then with the same `max_error` have no guess be
 Only `Estimate` changes these numbers, both its own and the copies in the versions that it has stamped.
 """
 
-from __future__ import annotations
-
 from requorum.offline.salvage.rescue.keys import Version
 from requorum.offline.salvage.rescue.records import FIRST_REVISION
 

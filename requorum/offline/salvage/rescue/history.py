@@ -1,7 +1,5 @@
 """Merge the records of several databases of one history."""
 
-from __future__ import annotations
-
 import heapq
 import os
 from collections.abc import Sequence

@@ -1,7 +1,5 @@
 """The keys at one point of a rescue: the records up to a revision, overlaid with what only the WAL has."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from dataclasses import dataclass
 from typing import NamedTuple

@@ -1,7 +1,5 @@
 """Decide whether two databases have the same history. Merging two histories would give keys that never existed together."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from enum import Enum, auto
 

@@ -1,7 +1,5 @@
 """Decide for each key what a rescue keeps and how certain that is, and write the result."""
 
-from __future__ import annotations
-
 import heapq
 import os
 import struct

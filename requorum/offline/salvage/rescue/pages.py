@@ -3,8 +3,6 @@
 The file is read and not mapped, because mapped pages count as memory.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import struct

@@ -3,8 +3,6 @@
 Invariant: a result is complete only if every revision is accounted for, and nothing in it depends on a guess.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from functools import partial
 from typing import NamedTuple

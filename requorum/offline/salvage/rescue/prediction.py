@@ -6,8 +6,6 @@ A question changes nothing. Each `_judge_` function returns an `Answer` that say
 `Prediction._adopt` turns an answer into state. So a new rule returns a `Basis` other than `KNOWN` if it guesses.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from enum import IntEnum
 from typing import NamedTuple

@@ -1,7 +1,5 @@
 """The records of etcd's `key` bucket without their values, and ranges of revisions."""
 
-from __future__ import annotations
-
 import struct
 import zlib
 from bisect import bisect_left, bisect_right

@@ -7,8 +7,6 @@ Two things can be guesses. One is what an entry did: the versions that it may ha
 The other is which revision it made, for which `Estimate` keeps the bounds.
 """
 
-from __future__ import annotations
-
 import zlib
 from dataclasses import replace
 from itertools import islice, product

@@ -1,7 +1,5 @@
 """The inputs and the result of a rescue."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass, field
 from pathlib import Path

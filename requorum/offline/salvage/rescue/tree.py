@@ -8,8 +8,6 @@ A page is stale if a write to it was lost, so that it still has an older, well-f
 on a tree that has lost its end in this way: it then gives new writes the revisions of the lost ones.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left, bisect_right
 from collections import Counter
 from dataclasses import dataclass, field

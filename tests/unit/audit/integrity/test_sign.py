@@ -1,7 +1,5 @@
 """The choice of the signing key never prompts or hangs. Every key and agent here is the test's own."""
 
-from __future__ import annotations
-
 import os
 import socket
 import subprocess

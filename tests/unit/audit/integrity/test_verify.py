@@ -1,7 +1,5 @@
 """`requorum verify` finds every change, and `requorum report` destroys nothing."""
 
-from __future__ import annotations
-
 import fcntl
 import json
 import os

@@ -1,7 +1,5 @@
 """The journal: hash chain, partial lines, concurrent writers, full disks, tampering and invalid UTF-8."""
 
-from __future__ import annotations
-
 import errno
 import json
 import os

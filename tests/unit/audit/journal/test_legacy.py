@@ -1,7 +1,5 @@
 """Journals of the first release are read with their typed fields filled in. New records are never reinterpreted."""
 
-from __future__ import annotations
-
 import hashlib
 import json
 from pathlib import Path

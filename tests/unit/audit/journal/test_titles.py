@@ -1,7 +1,5 @@
 """The titles of changes. The changes come from the real operations, so a new wording cannot lose its title unnoticed."""
 
-from __future__ import annotations
-
 import tarfile
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """Journals that state a loss, and the account that they give."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from requorum.audit.journal.records import (

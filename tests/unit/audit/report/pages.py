@@ -1,7 +1,5 @@
 """Sample runs, and a parser for their HTML reports."""
 
-from __future__ import annotations
-
 from html.parser import HTMLParser
 
 from tests.unit.audit.journals import hostile, interrupted, recovery, refused

@@ -1,7 +1,5 @@
 """The HTML report, the Allure results and summary.json give the same account of a run."""
 
-from __future__ import annotations
-
 import json
 import re
 import shutil

@@ -1,7 +1,5 @@
 """allure.html, written by the real Allure and opened in Chromium, and what happens if a tool is missing or broken."""
 
-from __future__ import annotations
-
 import json
 import os
 import shutil

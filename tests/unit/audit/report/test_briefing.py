@@ -1,7 +1,5 @@
 """A report begins with the state, the cause and the next step that its terminal has shown."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """The top of the HTML report says what was done and what remains to do."""
 
-from __future__ import annotations
-
 import jinja2
 import pytest
 

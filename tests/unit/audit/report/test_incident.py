@@ -1,7 +1,5 @@
 """The directory of an incident's last run shows every run of it, wherever that directory is copied."""
 
-from __future__ import annotations
-
 import json
 import os
 import shutil

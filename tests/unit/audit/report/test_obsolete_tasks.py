@@ -1,7 +1,5 @@
 """A manual task disappears once a later run has ruled out its cause."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import Path
 

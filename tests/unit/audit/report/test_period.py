@@ -1,7 +1,5 @@
 """The period in which writes can be missing is the same in the journal, summary.json and the report."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import Path
 

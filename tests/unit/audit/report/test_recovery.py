@@ -1,7 +1,5 @@
 """The key facts of a recovery, also if it took several runs."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import threading

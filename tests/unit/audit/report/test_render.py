@@ -1,7 +1,5 @@
 """The reports are reproducible, self-contained, and explicit about a journal that fails verification."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

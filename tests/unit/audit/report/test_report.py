@@ -1,7 +1,5 @@
 """The report model and its conclusion are correct for interleaved and incomplete journals."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import Path
 

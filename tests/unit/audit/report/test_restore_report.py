@@ -1,7 +1,5 @@
 """The reports of a restore, from made-up journals."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Sequence

@@ -1,7 +1,5 @@
 """Requorum's own test keys are journaled and listed, but do not count as changes."""
 
-from __future__ import annotations
-
 from functools import partial
 from types import SimpleNamespace
 

@@ -1,7 +1,5 @@
 """The timeline picture and the table of contents."""
 
-from __future__ import annotations
-
 import re
 from dataclasses import replace
 from itertools import pairwise

@@ -1,7 +1,5 @@
 """Ansible inventories, and their conversion."""
 
-from __future__ import annotations
-
 from requorum.inventory import Inventory
 from tests.unit.cli.init.conftest import Done, Init, write
 

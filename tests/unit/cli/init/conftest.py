@@ -1,7 +1,5 @@
 """Fixtures: an empty working directory and home, and the command."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable
 from dataclasses import dataclass

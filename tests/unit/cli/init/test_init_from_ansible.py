@@ -1,7 +1,5 @@
 """`--from-ansible` without contacting a host. Groups and variables are compared with ansible-core's."""
 
-from __future__ import annotations
-
 import json
 import os
 import random

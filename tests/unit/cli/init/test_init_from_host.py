@@ -1,7 +1,5 @@
 """`--from-host`: its argument, and the inventory for given facts. No host is contacted."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import Path
 

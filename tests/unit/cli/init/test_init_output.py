@@ -1,7 +1,5 @@
 """The template, the options, and how the file is created."""
 
-from __future__ import annotations
-
 import errno
 import os
 from pathlib import Path

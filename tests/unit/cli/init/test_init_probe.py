@@ -1,7 +1,5 @@
 """Detecting sudo, with real SSH servers on loopback. The sudo is a fake."""
 
-from __future__ import annotations
-
 import os
 import re
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The screen of `requorum init`, and the command with which it ends. No host is contacted."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import Path
 from types import SimpleNamespace

@@ -1,7 +1,5 @@
 """`--from-ansible` with the real ansible-inventory. No host is contacted."""
 
-from __future__ import annotations
-
 import os
 import sys
 from pathlib import Path

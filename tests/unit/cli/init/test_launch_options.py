@@ -1,7 +1,5 @@
 """The start and stop commands, from the options of `init` to the loaded inventory."""
 
-from __future__ import annotations
-
 import shlex
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """The parsers of the systemd that is installed on this machine, as the reference for Requorum's."""
 
-from __future__ import annotations
-
 import ctypes
 import os
 import re

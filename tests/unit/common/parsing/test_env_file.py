@@ -3,8 +3,6 @@
 The random files are seeded, and compared with the real systemd and the real bash.
 """
 
-from __future__ import annotations
-
 import random
 import subprocess
 from collections.abc import Iterator, Sequence

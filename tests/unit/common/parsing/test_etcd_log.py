@@ -1,7 +1,5 @@
 """The errors of etcdctl are shown without the warning that Requorum itself causes."""
 
-from __future__ import annotations
-
 from requorum.common.parsing.etcd_log import readable_log
 from requorum.remote.recording import recorded_errors
 

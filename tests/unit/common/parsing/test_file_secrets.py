@@ -1,7 +1,5 @@
 """No planted secret survives the redaction of a configuration file or of its diff, and etcd's harmless settings do."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

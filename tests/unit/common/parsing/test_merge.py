@@ -1,7 +1,5 @@
 """The three-way merge of text."""
 
-from __future__ import annotations
-
 import pytest
 
 from requorum.common.parsing.diff import merge_edits

@@ -1,7 +1,5 @@
 """Tabs in YAML are accepted where libyaml accepts them, such as before a comment or at the end of a line."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """Unit files are read and edited as systemd reads them. The random files are seeded, and compared with the real systemd."""
 
-from __future__ import annotations
-
 import random
 import re
 from contextlib import suppress

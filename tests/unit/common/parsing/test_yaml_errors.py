@@ -1,7 +1,5 @@
 """Every YAML reader reports the line to fix, not the line at which the parser gave up."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import partial
 

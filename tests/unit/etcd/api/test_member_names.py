@@ -1,7 +1,5 @@
 """Members that have the same name."""
 
-from __future__ import annotations
-
 import pytest
 
 from requorum.etcd.api.member_names import check_unique_names

@@ -1,7 +1,5 @@
 """Run the cases in cases.yaml, whose first lines explain its terms."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import Path
 

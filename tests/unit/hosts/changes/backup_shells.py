@@ -1,7 +1,5 @@
 """Data to back up, and shells that damage a transfer."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 from pathlib import Path

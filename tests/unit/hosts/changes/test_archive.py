@@ -1,7 +1,5 @@
 """The gzip framing of an archive that is not compressed."""
 
-from __future__ import annotations
-
 import gzip
 import hashlib
 import io

@@ -1,7 +1,5 @@
 """Copies, snapshots and fetches, really run with bash in a temporary directory."""
 
-from __future__ import annotations
-
 import errno
 import gzip
 import hashlib

@@ -1,7 +1,5 @@
 """The barrier outlasts whatever a stopped start script has left running."""
 
-from __future__ import annotations
-
 import subprocess
 
 import pytest

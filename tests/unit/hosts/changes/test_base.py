@@ -1,7 +1,5 @@
 """What all changes share: check, act, and wait until the change is in effect."""
 
-from __future__ import annotations
-
 import time
 from dataclasses import dataclass
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Move a data directory aside and back, really run with bash in a temporary directory."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import shlex

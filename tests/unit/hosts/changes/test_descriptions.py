@@ -1,7 +1,5 @@
 """A change's description can be pasted into a shell: a path with a space or a quote stays one argument."""
 
-from __future__ import annotations
-
 import re
 import shlex
 from pathlib import Path

@@ -1,7 +1,5 @@
 """File changes, applied by a real bash in a temporary directory."""
 
-from __future__ import annotations
-
 import hashlib
 import os
 import shlex

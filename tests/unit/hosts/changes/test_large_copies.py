@@ -1,7 +1,5 @@
 """The checksums of large files in a copy, which are computed with openssl."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 from pathlib import Path

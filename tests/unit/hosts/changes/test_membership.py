@@ -1,7 +1,5 @@
 """Membership changes: their scripts against a fake etcdctl, and their simulated effect on the facts."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """A database that has not been written to is hashed while it is copied, and an archive is verified while it arrives."""
 
-from __future__ import annotations
-
 import hashlib
 import os
 import subprocess

@@ -1,7 +1,5 @@
 """Remove the leftovers of interrupted copies from the backup directory, really run with bash in a temporary directory."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import Path
 

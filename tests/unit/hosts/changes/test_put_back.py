@@ -1,7 +1,5 @@
 """Putting files back, with real bash and files. The etcd is a fake: a `sleep` that has a database and a WAL open."""
 
-from __future__ import annotations
-
 import shutil
 import signal
 import subprocess

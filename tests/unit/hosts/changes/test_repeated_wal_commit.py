@@ -1,7 +1,5 @@
 """One recovery commits the survivor's WAL twice, and etcd runs in between. What it acknowledged meanwhile must survive."""
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Callable
 from contextlib import nullcontext

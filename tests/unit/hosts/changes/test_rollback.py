@@ -1,7 +1,5 @@
 """Restore a WAL, really run with bash. What etcd has written since the commit is never discarded."""
 
-from __future__ import annotations
-
 import os
 import shlex
 import struct

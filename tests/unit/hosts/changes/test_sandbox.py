@@ -1,7 +1,5 @@
 """The sandbox's mounts, tested with a fake etcd. tests/real_etcd runs real ones."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 from pathlib import Path

@@ -3,8 +3,6 @@
 The rehearsals cover a real systemd. StopEtcd's own test would see every process on this machine, so it is replaced.
 """
 
-from __future__ import annotations
-
 import subprocess
 from dataclasses import replace
 from pathlib import Path

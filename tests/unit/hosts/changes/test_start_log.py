@@ -1,7 +1,5 @@
 """Every runtime's start ends at a repeated fatal error and shows its message. The host and its clock are fakes."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """The stop command of a host whose member is unknown."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from requorum.hosts.changes.guard import RunStopCommand

@@ -1,7 +1,5 @@
 """Follow a refusal that asks which history to keep."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from requorum.common.decisions import Decisions

@@ -1,7 +1,5 @@
 """Facts and runs with hosts that are only clients of etcd."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import Path
 

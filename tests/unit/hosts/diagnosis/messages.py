@@ -1,7 +1,5 @@
 """Read a diagnosis as an operator would."""
 
-from __future__ import annotations
-
 import re
 from dataclasses import replace
 

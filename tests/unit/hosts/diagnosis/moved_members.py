@@ -1,7 +1,5 @@
 """Facts of members whose addresses have changed."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """Facts of a member whose settings were observed, and cannot be edited."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from requorum.etcd.config.model import Launch, Setting

@@ -1,7 +1,5 @@
 """Builders of hosts with separate histories, and a fake of the comparison of their keys."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from requorum.common.decisions import UNDECIDED

@@ -1,7 +1,5 @@
 """Members that are known by addresses that their hosts no longer have: 10.0.0.1N has become 10.0.1.1N."""
 
-from __future__ import annotations
-
 import subprocess
 from dataclasses import replace
 

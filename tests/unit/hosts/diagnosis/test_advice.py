@@ -1,7 +1,5 @@
 """How each launcher applies an edit of etcd's settings. The hosts are fakes."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

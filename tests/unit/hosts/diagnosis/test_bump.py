@@ -1,7 +1,5 @@
 """Whether a survivor has what a revision bump in its database needs."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """How members with readable data are ranked, and what is said about the WAL of the one that is forced."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """Client-only hosts: their roles, the work pending on them, and that they do not influence the verdict."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import Path
 

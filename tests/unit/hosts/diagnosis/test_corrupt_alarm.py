@@ -1,7 +1,5 @@
 """The CORRUPT alarm in a cluster without quorum. The hosts are fakes."""
 
-from __future__ import annotations
-
 import pytest
 
 from requorum.common.decisions import Decisions

@@ -1,7 +1,5 @@
 """The names and addresses by which hosts are known. OpenShift's installer refers to hosts by their member names."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

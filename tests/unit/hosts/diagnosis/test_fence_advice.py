@@ -1,7 +1,5 @@
 """When an emptied voter counts as stopped, and how the operator is told to stop it."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """The routine checks on unreachable hosts, hosts declared lost, and `initial-cluster`."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from requorum.api import Verdict

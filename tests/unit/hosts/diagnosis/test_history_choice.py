@@ -1,7 +1,5 @@
 """Which history is kept, and when the operator has to decide. The comparison of the keys is a fake."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

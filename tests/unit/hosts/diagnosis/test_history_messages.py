@@ -1,7 +1,5 @@
 """What the operator is told about separate histories and their loss. The comparison of the keys is a fake."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

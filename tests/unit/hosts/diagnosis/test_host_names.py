@@ -1,7 +1,5 @@
 """The names by which a member list can refer to a host of the inventory."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """Hosts on which etcd must stay stopped before any other member is started."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """The routine checks report what a recovery has left on a healthy host, and what they cannot verify."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """Removed members that come back with stale data, and forced starts that were interrupted."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """What a run refuses and advises where it cannot edit etcd's settings. The hosts are fakes."""
 
-from __future__ import annotations
-
 import subprocess
 from dataclasses import replace
 from pathlib import Path

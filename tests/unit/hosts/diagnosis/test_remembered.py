@@ -1,7 +1,5 @@
 """A remembered `--accept-loss` covers only the loss that the operator saw, and a resumed run says what it remembers."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """When a member counts as removed, and when one that is still listed may be started with its data."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """What the markers and the data on the hosts show about a restore."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """A refusal begins with the root cause, leaves out its symptoms, and asks to give up no data that may be intact."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """The comparison of the settings that should be equal on all members."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """Check the diagnosis of every world that a short history leads to against the truth of that history."""
 
-from __future__ import annotations
-
 import random
 import re
 from collections.abc import Iterable, Iterator, Mapping

@@ -1,7 +1,5 @@
 """Where the member of an unreachable host is looked for, and when that host counts as lost."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

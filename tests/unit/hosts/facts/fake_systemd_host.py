@@ -1,7 +1,5 @@
 """A fake host on which the real discovery command runs: its files and /proc are in a directory, and systemctl is a fake."""
 
-from __future__ import annotations
-
 import base64
 import re
 from collections.abc import Mapping

@@ -8,8 +8,6 @@
 Run it from the project's root, as root, with PYTHONPATH=.
 """
 
-from __future__ import annotations
-
 import json
 import sys
 import tempfile

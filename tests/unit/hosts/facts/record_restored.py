@@ -7,8 +7,6 @@ Each is restored with the old peer URLs. On all three hosts with a new token, it
 (`restored`) and after (`ran`). On m0 alone with the old token, it is recorded after m1 has been added (`scaled`).
 """
 
-from __future__ import annotations
-
 import json
 import os
 import shutil

@@ -8,8 +8,6 @@ killed, one more write is left uncommitted on the leader, and the leader is kill
 etcd count the leader's uncommitted entries.
 """
 
-from __future__ import annotations
-
 import base64
 import hashlib
 import json

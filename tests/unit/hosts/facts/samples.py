@@ -1,7 +1,5 @@
 """Access to the data directories that `record_samples.py` recorded, and to what etcd reported about them."""
 
-from __future__ import annotations
-
 import base64
 import json
 import lzma

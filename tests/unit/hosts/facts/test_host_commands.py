@@ -1,7 +1,5 @@
 """The process and machine commands, run on this machine against temporary directories."""
 
-from __future__ import annotations
-
 import base64
 import getpass
 import os

@@ -1,7 +1,5 @@
 """Parsing a host's facts, from output that record_hosts.py recorded and from malformed output."""
 
-from __future__ import annotations
-
 import base64
 import json
 import shlex

@@ -1,7 +1,5 @@
 """The recovery marker, and telling a damaged marker from an absent one."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 from dataclasses import replace

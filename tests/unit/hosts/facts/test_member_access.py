@@ -1,7 +1,5 @@
 """Which URL and certificate are used to reach a host's own member."""
 
-from __future__ import annotations
-
 import socket
 import subprocess
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Commands must work on RHEL 7, which OpenShift 3.11 uses: bash 4.2, systemd 219, util-linux 2.23, iproute 3.10."""
 
-from __future__ import annotations
-
 import re
 import subprocess
 from pathlib import Path

@@ -1,7 +1,5 @@
 """A certificate that has its CA's subject is trusted only if that CA has signed it."""
 
-from __future__ import annotations
-
 import pytest
 
 from requorum.common.shell import shell_script

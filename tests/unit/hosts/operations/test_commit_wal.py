@@ -1,7 +1,5 @@
 """The rules for the record that commits the WAL, each tested by really changing a WAL in a temporary directory."""
 
-from __future__ import annotations
-
 import shlex
 import struct
 import subprocess

@@ -1,7 +1,5 @@
 """The exact changes that each operation returns for given facts, and their simulated effect under `--plan`."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import Path, PurePosixPath
 

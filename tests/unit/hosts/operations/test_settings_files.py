@@ -1,7 +1,5 @@
 """Edit, back up and restore settings that are spread over several files. The changes really run, in a temporary directory."""
 
-from __future__ import annotations
-
 import json
 import os
 from collections.abc import Iterable, Mapping

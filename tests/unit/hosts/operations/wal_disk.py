@@ -1,7 +1,5 @@
 """A member's WAL in a temporary directory."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, replace
 from pathlib import Path, PurePosixPath
 

@@ -1,7 +1,5 @@
 """What a run may change before its steps, and what later runs know about earlier ones."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import Path
 from posixpath import basename

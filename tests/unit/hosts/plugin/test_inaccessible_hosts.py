@@ -1,7 +1,5 @@
 """A recovery does not succeed beside a removed host that may be up and that it cannot fence."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """When a host that cannot join is left out, and when it still refuses the run."""
 
-from __future__ import annotations
-
 import os
 from contextlib import nullcontext
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """A recovery corrects an API or a request limit that differs, but only if it has nothing else to do."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

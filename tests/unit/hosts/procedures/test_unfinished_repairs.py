@@ -1,7 +1,5 @@
 """An unfinished repair blocks neither a later recovery nor an abort, whatever has happened to the hosts since."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

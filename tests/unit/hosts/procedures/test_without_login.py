@@ -1,7 +1,5 @@
 """Which runs continue although the members deny access."""
 
-from __future__ import annotations
-
 import os
 from dataclasses import replace
 

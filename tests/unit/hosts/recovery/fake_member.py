@@ -1,7 +1,5 @@
 """A fake host whose etcd serves prepared keys. Scripts that only read files run with the local bash."""
 
-from __future__ import annotations
-
 import base64
 import json
 import re

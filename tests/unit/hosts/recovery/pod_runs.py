@@ -1,7 +1,5 @@
 """Runs on hosts whose etcd is a static pod."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from requorum.hosts.diagnosis.verdict.diagnose import diagnose

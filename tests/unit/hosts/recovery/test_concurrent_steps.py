@@ -1,7 +1,5 @@
 """Steps that run at the same time in one process keep their own state."""
 
-from __future__ import annotations
-
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from threading import Barrier

@@ -1,7 +1,5 @@
 """A check is skipped, and does not vanish, on the hosts that it cannot read."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import Path
 

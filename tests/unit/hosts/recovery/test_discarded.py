@@ -1,7 +1,5 @@
 """A run lists the keys that it has discarded, with a command that reads them, and no fault of that list fails it."""
 
-from __future__ import annotations
-
 import shlex
 import subprocess
 import sys

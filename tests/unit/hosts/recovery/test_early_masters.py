@@ -1,7 +1,5 @@
 """When OpenShift's API servers restart before the comparisons."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """A copy that fails names a returned quorum, but only if one was observed."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 
 import pytest

@@ -1,7 +1,5 @@
 """A host refuses every change unless the run has its lock, so a host without a member is locked too."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 from unittest.mock import Mock
 

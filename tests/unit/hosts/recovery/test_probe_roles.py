@@ -1,7 +1,5 @@
 """Which pods lose their liveness probe before a host joins a quorum, and when they get it back."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """`check` tries what a recovery needs. The namespaces and mounts are real; etcd and Docker are fakes."""
 
-from __future__ import annotations
-
 import os
 import shlex
 from pathlib import Path, PurePosixPath

@@ -1,7 +1,5 @@
 """Whether a run may start, given the host locks that the survey read; and what a run journals and sends to workers."""
 
-from __future__ import annotations
-
 import pickle
 from dataclasses import replace
 from pathlib import Path

@@ -1,7 +1,5 @@
 """A run computes its roles once, and again whenever the survey or the diagnosis changes."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import Path
 from unittest.mock import Mock

@@ -1,7 +1,5 @@
 """A step asks once more, with a longer timeout, if a member on a slow disk does not answer in time."""
 
-from __future__ import annotations
-
 import os
 
 import pytest

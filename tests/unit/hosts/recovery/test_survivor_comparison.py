@@ -1,7 +1,5 @@
 """When the survivor's data has to be compared with its backup, and with which one."""
 
-from __future__ import annotations
-
 from base64 import b64encode
 from dataclasses import replace
 from pathlib import Path, PurePosixPath

@@ -1,7 +1,5 @@
 """Facts of a host whose etcd is a Compose service."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from requorum.etcd.config.compose.project import Project, Rendered

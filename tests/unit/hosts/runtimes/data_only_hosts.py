@@ -1,7 +1,5 @@
 """Facts of a host whose etcd runs in a plain container."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from requorum.hosts.launchers.facts.runtime import RuntimeFacts

@@ -1,7 +1,5 @@
 """The script that extracts etcd's programs from an image."""
 
-from __future__ import annotations
-
 from requorum.hosts.runtimes.image_tools import ExtractTools
 from tests.unit.hosts.runtimes.rooted_shell import HOST
 

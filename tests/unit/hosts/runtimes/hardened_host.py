@@ -1,7 +1,5 @@
 """A host on which programs cannot run from every directory."""
 
-from __future__ import annotations
-
 HARDENED = """
 for place in /var/lib /usr/local/lib /opt /srv /root /run; do
   mount -n -t tmpfs -o noexec,mode=755 hardened $place || exit

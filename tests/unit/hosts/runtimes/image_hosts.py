@@ -1,7 +1,5 @@
 """Facts of hosts that run etcd in a container or in OpenShift's pod."""
 
-from __future__ import annotations
-
 from tests.unit.builders import facts
 from tests.unit.pods import container_unit, pod_unit
 

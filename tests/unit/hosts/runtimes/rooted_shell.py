@@ -1,7 +1,5 @@
 """Apply changes below a temporary root directory."""
 
-from __future__ import annotations
-
 import hashlib
 from dataclasses import dataclass, field
 from pathlib import Path

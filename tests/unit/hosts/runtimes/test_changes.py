@@ -1,7 +1,5 @@
 """The scripts that change containers and static pods, run in a temporary root directory."""
 
-from __future__ import annotations
-
 import subprocess
 from dataclasses import replace
 from pathlib import Path

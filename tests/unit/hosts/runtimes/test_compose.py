@@ -1,7 +1,5 @@
 """The state, problems and simulated changes of a Compose service."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

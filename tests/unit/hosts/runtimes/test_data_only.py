@@ -1,7 +1,5 @@
 """The changes and refusals of the runtime that changes only data. The hosts are fakes."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """Docker's daemon must not start etcd by itself."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """etcd and etcdctl are extracted from an image, for use while no container is running."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

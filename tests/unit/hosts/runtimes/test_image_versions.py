@@ -1,7 +1,5 @@
 """The etcd version in an image may be unknown until its binaries are extracted."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import PurePosixPath
 

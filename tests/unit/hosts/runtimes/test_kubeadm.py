@@ -1,7 +1,5 @@
 """What the runtime of kubeadm's pod plans and advises, and which steps its hosts get."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import Path
 

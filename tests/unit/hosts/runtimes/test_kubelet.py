@@ -1,7 +1,5 @@
 """The scripts that stop, start and force kubeadm's pod, run against a fake kubelet with a simulated clock."""
 
-from __future__ import annotations
-
 import subprocess
 from dataclasses import dataclass, replace
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The programs of kubeadm's image are reached while no container runs. ctr and crictl are strict fakes here."""
 
-from __future__ import annotations
-
 import json
 import shutil
 from dataclasses import replace

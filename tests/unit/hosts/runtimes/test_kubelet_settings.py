@@ -1,7 +1,5 @@
 """A kubelet that does not read etcd's manifest is named, and one that does is left alone."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import Path
 

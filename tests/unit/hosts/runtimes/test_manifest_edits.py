@@ -1,7 +1,5 @@
 """Save and edit a pod's manifest and await its restart, with bash in a temporary root directory."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import time

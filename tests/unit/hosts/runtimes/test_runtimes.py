@@ -1,7 +1,5 @@
 """The changes, problems and advice of each runtime."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import PurePosixPath
 

@@ -1,7 +1,5 @@
 """The image's programs run on a host with noexec mounts. The mounts are real, in a private namespace; Docker is a fake."""
 
-from __future__ import annotations
-
 import os
 import shlex
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The forced start of a unit, for every source of settings."""
 
-from __future__ import annotations
-
 import stat
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Facts of a host with a given unit."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from requorum.hosts.facts.host import HostFacts

@@ -1,7 +1,5 @@
 """A host whose etcd comes from an image."""
 
-from __future__ import annotations
-
 from tests.unit.builders import facts
 from tests.unit.pods import container_unit
 

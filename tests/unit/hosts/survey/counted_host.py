@@ -1,7 +1,5 @@
 """A fake host that replays recorded output, and counts the requests."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace

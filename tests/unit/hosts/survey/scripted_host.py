@@ -1,7 +1,5 @@
 """A fake host whose answers a test gives beforehand."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 

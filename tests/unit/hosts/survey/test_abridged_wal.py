@@ -1,7 +1,5 @@
 """A long WAL arrives without its applied writes, and is judged exactly as the complete one is."""
 
-from __future__ import annotations
-
 import random
 import shutil
 from dataclasses import replace

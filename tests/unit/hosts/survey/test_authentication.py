@@ -1,7 +1,5 @@
 """Credentials are verified against the survivor's database, and some members refuse them although they are right."""
 
-from __future__ import annotations
-
 import base64
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime, timedelta

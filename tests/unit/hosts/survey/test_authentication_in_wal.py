@@ -1,7 +1,5 @@
 """The login check reads the WAL entries that the database lacks. tests/real_etcd/test_bump.py does this with real etcd."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """The survey of a client-only host: one batch, and what happens if its output is incomplete."""
 
-from __future__ import annotations
-
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor

@@ -1,7 +1,5 @@
 """How a host is described in the journal and the report."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """When the survey reads the disks of healthy members. The hosts are fakes that only list their WAL."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from types import SimpleNamespace
 from typing import Any

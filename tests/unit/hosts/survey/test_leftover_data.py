@@ -1,7 +1,5 @@
 """The data of a retired host is found wherever it is."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from types import SimpleNamespace
 

@@ -1,7 +1,5 @@
 """Fetch a member's WAL and database with standard tools, and report failures."""
 
-from __future__ import annotations
-
 import errno
 import gzip
 import json

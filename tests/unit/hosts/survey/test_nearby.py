@@ -1,7 +1,5 @@
 """Nearby data is compared with the members' own. The files are those of a real etcd, with parts of its WAL rewritten."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import replace
 from pathlib import Path

@@ -1,7 +1,5 @@
 """One refusal has every question, and what it prints can be pasted. Discovery is a fake."""
 
-from __future__ import annotations
-
 import threading
 from dataclasses import replace
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The survey waits for a node service that systemd is about to restart. systemctl is a fake here."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from functools import partial
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Whether two databases share a history, tested with real databases of two members and one with other keys."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """The files on which etcd cannot start. tests/real_etcd/test_startup.py compares such predictions with real etcd."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """What the survey reads and when, tested with fake hosts."""
 
-from __future__ import annotations
-
 import hashlib
 import threading
 from dataclasses import dataclass, replace

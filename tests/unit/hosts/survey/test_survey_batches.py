@@ -3,8 +3,6 @@
 Batches return output recorded on real hosts. Other commands run in a local bash, on a recorded data directory.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Mapping

@@ -1,7 +1,5 @@
 """A WAL is transferred and parsed once, and a cached read always equals a fresh one."""
 
-from __future__ import annotations
-
 import os
 import random
 import time

@@ -1,7 +1,5 @@
 """A fake host with a WAL that tests can extend and damage."""
 
-from __future__ import annotations
-
 import os
 from dataclasses import replace
 from pathlib import Path

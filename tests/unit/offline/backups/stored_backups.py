@@ -1,7 +1,5 @@
 """Write backups to a directory, and search for them."""
 
-from __future__ import annotations
-
 import os
 import time
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """The backups on the control node: their manifest, `--keep`, the check of their age, and the search in an outage."""
 
-from __future__ import annotations
-
 import gzip
 import re
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The check of a snapshot also describes it, and a trial or a backup reads only what that check has left open."""
 
-from __future__ import annotations
-
 import os
 import struct
 import subprocess

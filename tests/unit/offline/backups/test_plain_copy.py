@@ -1,7 +1,5 @@
 """Restore, find and extract backups that are encrypted or in S3."""
 
-from __future__ import annotations
-
 import io
 import os
 import signal

@@ -1,7 +1,5 @@
 """Which backups the `--keep` options ask for."""
 
-from __future__ import annotations
-
 import random
 from datetime import datetime, timedelta
 

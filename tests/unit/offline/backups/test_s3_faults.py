@@ -1,7 +1,5 @@
 """S3 faults that a real server does not produce on demand. The server here is a fake with scripted replies."""
 
-from __future__ import annotations
-
 import logging
 import os
 import sys

@@ -1,7 +1,5 @@
 """Which fatal errors in etcd's service log are blamed on its data."""
 
-from __future__ import annotations
-
 import pytest
 
 from requorum.etcd.storage.data_dir import Crash

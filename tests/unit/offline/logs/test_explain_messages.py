@@ -1,7 +1,5 @@
 """`requorum explain` with a message or a log. The wording of the samples is that of etcd's sources and public reports."""
 
-from __future__ import annotations
-
 import gzip
 import importlib
 import io

@@ -1,7 +1,5 @@
 """Write the files of a member's history."""
 
-from __future__ import annotations
-
 import os
 from collections import Counter
 from pathlib import Path

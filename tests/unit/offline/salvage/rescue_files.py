@@ -1,7 +1,5 @@
 """Write small databases page by page, so that a test decides what is in the tree, free, stale or lost."""
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Mapping, Sequence
 from pathlib import Path

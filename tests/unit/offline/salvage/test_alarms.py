@@ -1,7 +1,5 @@
 """What `inspect` and `salvage` do about alarms. tests/real_etcd shows that etcd accepts writes after a salvage."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

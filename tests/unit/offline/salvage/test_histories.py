@@ -1,7 +1,5 @@
 """A higher revision is newer only within one history. tests/real_etcd/test_random_histories.py asks a real etcd."""
 
-from __future__ import annotations
-
 import os
 from contextlib import ExitStack
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Values that `get -w yaml` must not print as they are. A rehearsal lets a real API server judge the others."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

@@ -1,7 +1,5 @@
 """Damage that a rescue must not copy into its result. `tests/fuzz` searches for more."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

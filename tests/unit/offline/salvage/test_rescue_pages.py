@@ -1,7 +1,5 @@
 """What a rescue concludes from the pages of a database, before it looks at the WAL."""
 
-from __future__ import annotations
-
 import pytest
 
 from requorum.etcd.storage.protobuf import encode

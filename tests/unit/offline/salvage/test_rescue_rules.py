@@ -1,7 +1,5 @@
 """Which keys a rescue keeps, and which it lists as uncertain. tests/real_etcd checks rescues against etcd itself."""
 
-from __future__ import annotations
-
 import base64
 from dataclasses import replace
 from typing import NamedTuple

@@ -1,7 +1,5 @@
 """Which members and WALs a salvage counts as voters."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 
 import pytest

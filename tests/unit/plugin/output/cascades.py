@@ -1,7 +1,5 @@
 """Deletions that Kubernetes' garbage collector continues."""
 
-from __future__ import annotations
-
 import json
 
 from requorum.offline.salvage.advice import RECOVERY

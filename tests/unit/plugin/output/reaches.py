@@ -1,7 +1,5 @@
 """The revisions that a history can reach."""
 
-from __future__ import annotations
-
 from requorum.etcd.storage.timeline import read_timeline
 from requorum.etcd.storage.wal.stretch import Stretch
 from requorum.offline.salvage.bases import Base

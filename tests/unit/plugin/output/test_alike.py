@@ -1,7 +1,5 @@
 """Which findings of different hosts count as one."""
 
-from __future__ import annotations
-
 import pytest
 
 from requorum.common.problems import Problem

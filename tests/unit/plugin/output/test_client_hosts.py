@@ -1,7 +1,5 @@
 """What the confirmation and the last block say about client-only hosts."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import Path
 

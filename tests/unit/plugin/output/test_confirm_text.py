@@ -1,7 +1,5 @@
 """The confirmation lists what is still to happen, and nothing else."""
 
-from __future__ import annotations
-
 import hashlib
 import re
 from dataclasses import replace

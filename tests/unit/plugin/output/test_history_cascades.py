@@ -1,7 +1,5 @@
 """What `requorum history` prints when Kubernetes' garbage collector has followed a deletion."""
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Iterator
 from pathlib import Path

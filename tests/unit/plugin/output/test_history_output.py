@@ -1,7 +1,5 @@
 """What `requorum history` prints."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import replace
 

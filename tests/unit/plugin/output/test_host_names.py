@@ -1,7 +1,5 @@
 """Host names on the screens."""
 
-from __future__ import annotations
-
 import pytest
 
 from requorum.plugin.screens.names import HostNames

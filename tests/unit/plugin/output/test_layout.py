@@ -1,7 +1,5 @@
 """Prose wraps at 80 columns. Commands and paths never do."""
 
-from __future__ import annotations
-
 import pytest
 
 from requorum.plugin.output.layout import flatten, labelled, sentence, status_and_number, wrap

@@ -1,7 +1,5 @@
 """What the operator types, reads and approves in a restore."""
 
-from __future__ import annotations
-
 import json
 import re
 import time

@@ -1,7 +1,5 @@
 """What the operator decides, reads and approves when the snapshot comes from a replay."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """The members table, and what a slow survey says it is waiting for."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """The evidence below the members table."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from requorum.hosts.diagnosis.assessment.hosts import Assessment, DataStatus

@@ -1,7 +1,5 @@
 """Which states of a cluster an approved plan covers, at the start of its recovery and when that is resumed."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Any
 

@@ -1,7 +1,5 @@
 """The shipped runbook, for tests that read its steps."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 RUNBOOK = Path(__file__).parents[4] / "runbook"

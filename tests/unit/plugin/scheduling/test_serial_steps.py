@@ -1,7 +1,5 @@
 """Steps that take a host out of service are serial, because `-n` runs the hosts of a parallel step concurrently."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from importlib.util import module_from_spec, spec_from_file_location
 

@@ -1,7 +1,5 @@
 """A failed assertion in a step is explained in plain words, without Python expressions."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

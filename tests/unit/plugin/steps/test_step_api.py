@@ -1,7 +1,5 @@
 """`require` and the wait functions inside a step."""
 
-from __future__ import annotations
-
 import os
 import threading
 from collections.abc import Iterator

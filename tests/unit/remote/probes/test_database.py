@@ -1,7 +1,5 @@
 """Reading a database on a host again takes one round trip, and never shows old content."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

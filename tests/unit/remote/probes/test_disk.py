@@ -1,7 +1,5 @@
 """Measuring a disk, and detecting a full one."""
 
-from __future__ import annotations
-
 import subprocess
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """No member is rebuilt in a place that a reboot empties."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Remove old backups as `--keep` does."""
 
-from __future__ import annotations
-
 from requorum.offline.backups import catalog as store
 from requorum.offline.backups.catalog import Pruned
 from requorum.offline.backups.format import Backup

@@ -1,7 +1,5 @@
 """A cluster that lacks the data of its backups: the rule, its record in later backups, and `--keep`."""
 
-from __future__ import annotations
-
 import base64
 import json
 from collections.abc import Sequence

@@ -1,7 +1,5 @@
 """`backup --keep` after a restore: the cluster's own backups age out, and another cluster's never do."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 from pathlib import Path

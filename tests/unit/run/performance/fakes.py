@@ -1,7 +1,5 @@
 """A clock that only pretends to wait, and a member whose metrics follow it."""
 
-from __future__ import annotations
-
 import math
 from dataclasses import dataclass, field
 

@@ -1,7 +1,5 @@
 """Every deployment times the commit alone. The clients are fakes, which advance a fake clock."""
 
-from __future__ import annotations
-
 import subprocess
 from types import SimpleNamespace
 

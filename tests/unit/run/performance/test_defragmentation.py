@@ -1,7 +1,5 @@
 """Which members are defragmented, in which order, and what a nearly full database is offered."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """The observation and the rules, on members whose metrics follow a fake clock."""
 
-from __future__ import annotations
-
 import json
 from dataclasses import replace
 from types import SimpleNamespace

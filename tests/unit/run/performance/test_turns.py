@@ -1,7 +1,5 @@
 """The rule for a member's defragmentation, and the order of its requests."""
 
-from __future__ import annotations
-
 import math
 import re
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """The revisions of the sample snapshots."""
 
-from __future__ import annotations
-
 from requorum.etcd.storage.backend import read_image
 from tests.unit.run.snapshots.snapshot_files import GOOD
 

@@ -1,7 +1,5 @@
 """Snapshot files, packed and damaged, and whether `--restore` accepts them."""
 
-from __future__ import annotations
-
 import bz2
 import gzip
 import hashlib

@@ -1,7 +1,5 @@
 """Which snapshot is offered in place of a damaged one."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import Path, PurePosixPath
 

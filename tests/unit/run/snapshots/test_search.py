@@ -1,7 +1,5 @@
 """The order of the snapshots that a search finds, and its limits."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """The value of `--restore`: files, backups and earlier runs on the control node, and every kind of bad input."""
 
-from __future__ import annotations
-
 import gzip
 import hashlib
 import lzma

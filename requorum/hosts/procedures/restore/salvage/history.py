@@ -1,7 +1,5 @@
 """Read what `requorum history` shows. It only reads from the hosts, so it needs no confirmation, marker or lock."""
 
-from __future__ import annotations
-
 from contextlib import ExitStack, closing
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Provide a salvage with the databases and WALs on the hosts and in the backups. Changes nothing."""
 
-from __future__ import annotations
-
 import posixpath
 import shlex
 from collections.abc import Mapping, Sequence

@@ -1,7 +1,5 @@
 """The restore whose snapshot Requorum makes itself, from a base and a WAL: a salvage, `--rescue` or `--to-revision`."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from dataclasses import replace
 

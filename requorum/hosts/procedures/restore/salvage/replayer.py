@@ -5,8 +5,6 @@ that etcd has produced, or with the base itself if there is nothing to replay. I
 chose, the next one is tried.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from contextlib import ExitStack
 from dataclasses import replace

@@ -4,8 +4,6 @@ Invariant: a salvage begins without `--survivor` or another request only if no m
 and there is no sign that intact data is merely unmounted or misplaced.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from requorum.common import invocation

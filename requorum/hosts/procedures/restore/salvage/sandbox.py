@@ -3,8 +3,6 @@
 The member's files are not touched, and the copies are removed from the host whether or not the replay succeeds.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from pathlib import Path, PurePosixPath

@@ -1,7 +1,5 @@
 """A control node with an Ansible inventory."""
 
-from __future__ import annotations
-
 import hashlib
 from dataclasses import replace
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Which hosts leave the group [etcd], which return, and when an ambiguous file stops the recovery."""
 
-from __future__ import annotations
-
 import hashlib
 from dataclasses import replace
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Reading, rejecting and writing the Ansible inventory on the control node."""
 
-from __future__ import annotations
-
 import hashlib
 import os
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """The `ansible` fixture, run on local files and interrupted after every possible change."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import Path
 from types import SimpleNamespace

@@ -1,7 +1,5 @@
 """Edits of the group [etcd] in INI and YAML, compared with expected texts and with what ansible-core reads."""
 
-from __future__ import annotations
-
 import random
 import re
 from pathlib import Path, PurePath

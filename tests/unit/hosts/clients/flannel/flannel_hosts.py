@@ -1,7 +1,5 @@
 """Facts of hosts that run Flannel."""
 
-from __future__ import annotations
-
 import json
 
 from requorum.hosts.clients.flannel import config

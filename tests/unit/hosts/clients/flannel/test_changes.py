@@ -1,7 +1,5 @@
 """Restarting and verifying flanneld. The change runs under bash with fake tools."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from pathlib import Path
 

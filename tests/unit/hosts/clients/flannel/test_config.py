@@ -3,8 +3,6 @@
 flanneld_confs/ has golden files: NAME.conf, and NAME.edited.conf with etcd-1 removed and etcd-3 added.
 """
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """The `flannel` fixture: notes on the survivor's data, unknown endpoints, and missing leases."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Flannel: reading its state, editing and restarting it, rolling it back, and the work left pending."""
 
-from __future__ import annotations
-
 import hashlib
 from dataclasses import replace
 from pathlib import Path

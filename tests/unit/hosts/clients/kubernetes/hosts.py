@@ -1,7 +1,5 @@
 """Manifests and a fake control plane host for the tests of the Kubernetes platform."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import subprocess

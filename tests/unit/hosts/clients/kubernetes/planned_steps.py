@@ -1,7 +1,5 @@
 """Plan the runbook's steps for a stacked control plane."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from pathlib import Path
 

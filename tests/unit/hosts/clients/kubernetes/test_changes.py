@@ -1,7 +1,5 @@
 """The survey command and the changes, under bash on a fake host."""
 
-from __future__ import annotations
-
 import json
 import os
 from datetime import UTC, datetime, timedelta

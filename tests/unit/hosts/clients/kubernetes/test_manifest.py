@@ -1,7 +1,5 @@
 """Reading and editing `--etcd-servers`."""
 
-from __future__ import annotations
-
 import pytest
 
 from requorum.hosts.clients.kubernetes.manifest import ApiManifest, ManifestError, parse

@@ -1,7 +1,5 @@
 """A node has a new address, and the files of its control plane still have the old one."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Where an undelete stops the controller manager."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 
 from requorum.hosts.clients.kubernetes import pause

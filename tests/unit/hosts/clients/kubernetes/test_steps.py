@@ -1,7 +1,5 @@
 """Which hosts are stopped, edited and started under each verdict. The changes are simulated, as by `--plan`."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import Path
 

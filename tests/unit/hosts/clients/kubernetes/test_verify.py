@@ -1,7 +1,5 @@
 """The checks of API servers. Their scripts run under bash, with a fake curl and a fake etcdctl."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """The configuration of an OpenShift master."""
 
-from __future__ import annotations
-
 from tests.unit.builders import name
 
 URLS = {name(n): f"https://10.0.0.{10 + n}:2379" for n in range(3)}

@@ -1,7 +1,5 @@
 """Finding the add-ons that list etcd endpoints, with a fake etcdctl."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

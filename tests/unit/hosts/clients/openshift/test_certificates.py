@@ -1,7 +1,5 @@
 """Expired certificates on a master: a running API server keeps working with them, but a restarted one does not."""
 
-from __future__ import annotations
-
 import subprocess
 from datetime import UTC, datetime, timedelta
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Restarting and verifying a master's API server or controllers. The change runs under bash with fake tools."""
 
-from __future__ import annotations
-
 import os
 import time
 from dataclasses import dataclass, replace

@@ -3,8 +3,6 @@
 master_configs/ has golden files: NAME.yaml, and NAME.edited.yaml with master-1 removed and master-3 added.
 """
 
-from __future__ import annotations
-
 import hashlib
 import os
 import subprocess

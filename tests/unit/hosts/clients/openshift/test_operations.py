@@ -1,7 +1,5 @@
 """OpenShift masters: editing, restarting and rolling them back, the work left pending, and the `masters` fixture."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import replace
 from pathlib import Path

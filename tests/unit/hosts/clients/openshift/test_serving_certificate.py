@@ -1,7 +1,5 @@
 """A master's API server is queried, on its own host, by a name that its serving certificate covers."""
 
-from __future__ import annotations
-
 import subprocess
 from dataclasses import replace
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Patroni is recognized in the data, its outdated keys are removed, and an unsafe election needs a decision."""
 
-from __future__ import annotations
-
 import base64
 import json
 import subprocess

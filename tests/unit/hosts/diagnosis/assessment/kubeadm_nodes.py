@@ -1,7 +1,5 @@
 """Facts of kubeadm nodes, with and without data."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from requorum.etcd.storage.data_dir import DataDir

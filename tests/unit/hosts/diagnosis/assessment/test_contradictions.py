@@ -1,7 +1,5 @@
 """What shows that two members do not share one Raft log, or that one of them has everything of the other."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

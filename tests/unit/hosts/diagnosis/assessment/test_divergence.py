@@ -1,7 +1,5 @@
 """A forced start has split the cluster into two histories, and nothing shows which one is intended."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """Writes that only a member has which cannot start are found, counted, and never given up by default."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

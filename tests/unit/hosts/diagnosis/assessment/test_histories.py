@@ -3,8 +3,6 @@
 The keys come from a fake reader. The rehearsals compare those of real members.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import replace
 from pathlib import Path

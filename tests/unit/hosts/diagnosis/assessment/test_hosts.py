@@ -1,7 +1,5 @@
 """Unreadable data is replaced without a decision only if the other members have every committed write of it."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """Emptied kubeadm nodes that boot again: the first bootstraps a cluster, the second crashes and the last rejoins."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """How a host's data came about: whose it is, and whether its member has bootstrapped a cluster or lost its data."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """A cluster that emptied hosts have bootstrapped, next to the original data."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """What the choice of a survivor must not override, and what it must not need."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

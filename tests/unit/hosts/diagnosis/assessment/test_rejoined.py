@@ -1,7 +1,5 @@
 """A quorum that emptied members have restored is given up only if the survivor has all that it acknowledged."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from unittest.mock import Mock
 

@@ -1,7 +1,5 @@
 """Which members are replaced although they have data, and what that needs from the operator."""
 
-from __future__ import annotations
-
 import re
 from dataclasses import replace
 from pathlib import Path

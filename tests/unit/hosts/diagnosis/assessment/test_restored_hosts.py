@@ -1,7 +1,5 @@
 """A snapshot that was restored on only some hosts, and an emptied host that bootstrapped another cluster."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import replace
 

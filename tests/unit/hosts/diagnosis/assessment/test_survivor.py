@@ -1,7 +1,5 @@
 """A member that cannot be forced has more data than the survivor."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Whose data is kept under the CORRUPT alarm, if the members that respond could not be compared."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

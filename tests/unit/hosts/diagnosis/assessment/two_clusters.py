@@ -1,7 +1,5 @@
 """Facts of an old cluster, and of one that emptied hosts have bootstrapped."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import replace
 

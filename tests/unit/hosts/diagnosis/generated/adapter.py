@@ -1,7 +1,5 @@
 """The only place that knows how `recover` comes to its decision."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass, field, replace

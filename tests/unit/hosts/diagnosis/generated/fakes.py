@@ -4,8 +4,6 @@ Only the reads from a host are replaced. The real survey decides what to read, a
 Any other command, and any read that a real host could not answer, fails the test.
 """
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager, nullcontext

@@ -1,7 +1,5 @@
 """What a host shows of the starts that an outside cause has ended: a fake of systemd's journal and properties."""
 
-from __future__ import annotations
-
 from datetime import UTC, datetime
 
 from tests.unit.hosts.diagnosis.generated.model import Host, World

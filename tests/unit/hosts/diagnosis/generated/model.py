@@ -12,8 +12,6 @@ history, provided that enough hosts have it for a quorum. Each write creates its
 The network is intact within one history. Two histories never mix their entries: where they could, one is stopped.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, replace
 from functools import cached_property
 from typing import NamedTuple

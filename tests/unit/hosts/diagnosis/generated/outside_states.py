@@ -1,7 +1,5 @@
 """Generated states that have a cause outside etcd."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 

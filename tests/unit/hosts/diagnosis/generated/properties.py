@@ -1,7 +1,5 @@
 """Generate states, follow their diagnoses, and collect the violations of a property."""
 
-from __future__ import annotations
-
 import os
 import re
 from collections.abc import Iterable, Iterator

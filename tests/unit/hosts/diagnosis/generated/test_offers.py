@@ -3,8 +3,6 @@
 These hosts have no files, so a command is followed only until a salvage begins. `safeguards.test_offers` goes on from there.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 

@@ -3,8 +3,6 @@
 Each state is compared with the one in which the same hosts are merely stopped, which `test_properties` covers.
 """
 
-from __future__ import annotations
-
 import re
 from dataclasses import replace
 

@@ -4,8 +4,6 @@ REQUORUM_EXAMPLES sets the number of states for each property, and REQUORUM_SEED
 A failure prints its state in the notation of `model`. To keep that state as a test, paste it into EXAMPLES.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Members that run on intact data and do not serve are given up only by the operator's own choice."""
 
-from __future__ import annotations
-
 from functools import partial
 
 import pytest

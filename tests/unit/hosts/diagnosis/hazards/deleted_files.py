@@ -1,7 +1,5 @@
 """Facts of a member whose files were deleted while it was running."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from requorum.hosts.facts.host import HostFacts

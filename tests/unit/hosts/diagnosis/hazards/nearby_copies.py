@@ -1,7 +1,5 @@
 """Facts of data that lies near an empty data directory."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from requorum.etcd.storage.data_dir import DataDir

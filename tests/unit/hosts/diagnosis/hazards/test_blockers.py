@@ -1,7 +1,5 @@
 """Conditions that stop the run whatever the verdict would otherwise be."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Any
 

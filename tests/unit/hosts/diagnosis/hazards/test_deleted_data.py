@@ -1,7 +1,5 @@
 """A data directory that was deleted, moved or replaced while etcd was running. The disk must not be trusted."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

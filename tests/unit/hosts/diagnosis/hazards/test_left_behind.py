@@ -1,7 +1,5 @@
 """A cluster that serves from new directories, while its hosts still have the old data."""
 
-from __future__ import annotations
-
 import subprocess
 from dataclasses import replace
 from pathlib import Path

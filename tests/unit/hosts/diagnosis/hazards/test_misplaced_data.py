@@ -1,7 +1,5 @@
 """Data on a host without a WAL. It may be the member's own, and the newest of the cluster."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """A process that is not the member is named, and is not taken for it."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import socket

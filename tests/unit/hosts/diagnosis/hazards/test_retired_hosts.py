@@ -1,7 +1,5 @@
 """The data of a retired host counts if a client may have seen its writes succeed."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

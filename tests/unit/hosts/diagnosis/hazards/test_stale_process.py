@@ -1,7 +1,5 @@
 """A member that runs with older settings must not be taken for one that is down."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

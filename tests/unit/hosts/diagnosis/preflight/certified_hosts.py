@@ -1,7 +1,5 @@
 """Facts of hosts with real certificates."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from lab import authority

@@ -1,7 +1,5 @@
 """Facts of a member whose database has a given size."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from requorum.hosts.facts.host import HostFacts

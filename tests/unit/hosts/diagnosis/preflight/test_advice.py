@@ -1,7 +1,5 @@
 """The advice of the preflight checks gives the value to use, and does not stop a serving cluster. The hosts are fakes."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import PurePosixPath
 

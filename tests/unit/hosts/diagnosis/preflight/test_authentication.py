@@ -1,7 +1,5 @@
 """A login that etcd would refuse is explained before anything changes, with credentials that would work."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from datetime import timedelta
 

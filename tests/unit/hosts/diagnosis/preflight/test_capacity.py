@@ -1,7 +1,5 @@
 """Quotas, alarms and disk space are checked before the survivor is forced."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

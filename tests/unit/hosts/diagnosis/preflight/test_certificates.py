@@ -1,7 +1,5 @@
 """Which hosts get new certificates, which host signs them, and what prevents that."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from datetime import timedelta
 from types import SimpleNamespace

@@ -1,7 +1,5 @@
 """Each problem that prevents a host from being changed, or from joining, is reported with its remedy."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from datetime import timedelta
 from pathlib import PurePosixPath

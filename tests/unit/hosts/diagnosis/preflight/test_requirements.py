@@ -1,7 +1,5 @@
 """What the later steps need is checked before the first change, or repaired."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import tempfile

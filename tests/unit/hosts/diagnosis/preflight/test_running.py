@@ -1,7 +1,5 @@
 """What is said of a member that runs and does not serve."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """Unsupported setups: a static pod without its manifest, and a service that starts a container."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import PurePosixPath
 

@@ -1,7 +1,5 @@
 """Every check for room counts bytes and inodes, and says what is missing."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """Why a member does not start or cannot reach its peers. Its data is blamed only if there is evidence against it."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """An earlier failure prevents a start only while its cause is known to be still there."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """Facts of a cluster that was forced once before."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from requorum.etcd.api.responses import Member

@@ -1,7 +1,5 @@
 """Facts of members that run without a leader."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from requorum.common.decisions import Decisions

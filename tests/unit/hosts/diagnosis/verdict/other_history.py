@@ -1,7 +1,5 @@
 """What identifies a history that is discarded."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from requorum.etcd.storage.backend import Alarm

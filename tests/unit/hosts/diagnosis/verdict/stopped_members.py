@@ -1,7 +1,5 @@
 """Diagnose stopped members that have their data."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """The advice of a refusal names the known cause, begins with the mildest way, and fits the launcher."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

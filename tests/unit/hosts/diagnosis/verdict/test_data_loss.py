@@ -1,7 +1,5 @@
 """What is lost after a recovery has forced a member: when its data is gone, and when the recovery is resumed."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import Path
 

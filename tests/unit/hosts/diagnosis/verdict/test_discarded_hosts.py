@@ -1,7 +1,5 @@
 """The hosts of a discarded history are fenced and replaced. Their data says nothing about the members that are kept."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

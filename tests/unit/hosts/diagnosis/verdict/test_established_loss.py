@@ -1,7 +1,5 @@
 """The loss is "None" beside unread hosts only if Raft's rules establish that."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

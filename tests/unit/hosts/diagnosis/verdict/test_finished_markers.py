@@ -1,7 +1,5 @@
 """A marked host died and was declared lost. It returns with its marker after that recovery has ended."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, replace
 from pathlib import Path

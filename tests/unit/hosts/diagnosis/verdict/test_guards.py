@@ -1,7 +1,5 @@
 """Single guards of the verdict. Each case differs in one fact from a state that passes them."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

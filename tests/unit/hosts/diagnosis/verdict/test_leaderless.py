@@ -1,7 +1,5 @@
 """Members that have their data and do not serve: what is restarted, what is refused, and what follows a failed start."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

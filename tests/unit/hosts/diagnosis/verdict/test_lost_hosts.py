@@ -1,7 +1,5 @@
 """A host that `--lost` names is never started. The key `lost` lets a host that is back start or rejoin."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """A majority that has its data is neither forced nor reduced below a quorum, unless the operator has decided that."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """Which stopped members a run starts, what it replaces afterwards, and when it refuses."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """A cluster that was forced twice, by two recoveries or by a join rollback: its stale members, and what is lost."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from itertools import permutations
 

@@ -1,7 +1,5 @@
 """A rollback of a join that was begun and not finished."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """Members that were added and have never started."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

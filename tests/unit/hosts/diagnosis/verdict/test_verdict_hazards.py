@@ -1,7 +1,5 @@
 """States that resemble an ordinary outage: data from emptied hosts, hosts with broken SSH, and a misleading quorum."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import replace
 from typing import NoReturn

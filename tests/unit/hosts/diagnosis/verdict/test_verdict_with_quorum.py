@@ -1,7 +1,5 @@
 """Verdicts for a cluster that has quorum: healthy, degraded and unfinished."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

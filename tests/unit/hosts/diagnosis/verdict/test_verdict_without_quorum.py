@@ -1,7 +1,5 @@
 """Verdicts for a cluster without quorum (lost, restartable, unproven), and the choice of the survivor."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import replace
 from datetime import timedelta

@@ -1,7 +1,5 @@
 """The probes run against a fake etcd, which is a real process with a loopback port."""
 
-from __future__ import annotations
-
 import fcntl
 import os
 import signal

@@ -1,7 +1,5 @@
 """Which etcd binary the next start runs, and its version, in a temporary root directory with fake programs."""
 
-from __future__ import annotations
-
 import shutil
 import subprocess
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Open files that are missing from the data directory are found by inode, using real processes."""
 
-from __future__ import annotations
-
 import subprocess
 from pathlib import Path
 

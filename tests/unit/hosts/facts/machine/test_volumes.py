@@ -1,7 +1,5 @@
 """The search for etcd data in a container engine's other volumes."""
 
-from __future__ import annotations
-
 import subprocess
 from pathlib import Path
 

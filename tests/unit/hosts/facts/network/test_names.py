@@ -1,7 +1,5 @@
 """A name that only etcd's container defines leads to the same address for Requorum. Only loopback is contacted."""
 
-from __future__ import annotations
-
 import os
 import socket
 from collections.abc import Iterator

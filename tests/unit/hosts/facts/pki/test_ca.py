@@ -1,7 +1,5 @@
 """Parsing what a host has of a CA, and the faults that keep the installer's CA from signing."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 

@@ -1,7 +1,5 @@
 """Checks of a member's certificate files, and the parsing of pending certificate requests."""
 
-from __future__ import annotations
-
 import base64
 import os
 import tempfile

@@ -1,7 +1,5 @@
 """Whether two members trust each other: each one's peer certificate is checked against the other's CA bundle."""
 
-from __future__ import annotations
-
 from datetime import UTC, datetime, timedelta
 
 import pytest

@@ -1,7 +1,5 @@
 """The alarms of a running member, from output that record_hosts.py recorded, and when `alarm list` is used."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 from pathlib import Path

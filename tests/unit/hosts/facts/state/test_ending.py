@@ -1,7 +1,5 @@
 """How etcd ended, and what is said about it. The outputs are written in the formats of systemd, Docker and containerd."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from datetime import UTC, datetime
 from types import SimpleNamespace

@@ -1,7 +1,5 @@
 """The first survey of a member whose short reads time out, with a fake etcdctl."""
 
-from __future__ import annotations
-
 import subprocess
 from pathlib import Path
 

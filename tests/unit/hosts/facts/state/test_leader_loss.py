@@ -1,7 +1,5 @@
 """The time at which a member lost its leader is read from etcd's service log."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 from datetime import UTC, datetime

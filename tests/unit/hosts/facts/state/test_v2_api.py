@@ -1,7 +1,5 @@
 """The v2 API: parsing its output (recorded with 3.4.23), and which differences between listings are legitimate."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

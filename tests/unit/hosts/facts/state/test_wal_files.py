@@ -1,7 +1,5 @@
 """Fetching WAL segments. The command runs under bash in a temporary directory."""
 
-from __future__ import annotations
-
 import io
 import lzma
 import os

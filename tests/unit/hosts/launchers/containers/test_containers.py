@@ -1,7 +1,5 @@
 """Which containers run etcd, and which Compose project a host has with and without one."""
 
-from __future__ import annotations
-
 import base64
 import json
 from dataclasses import replace

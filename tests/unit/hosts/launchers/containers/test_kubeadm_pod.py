@@ -1,7 +1,5 @@
 """kubeadm's static pod on a fake host: the real commands find it, and edit its manifest where it is."""
 
-from __future__ import annotations
-
 import hashlib
 from dataclasses import replace
 from pathlib import Path

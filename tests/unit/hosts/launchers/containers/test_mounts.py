@@ -3,8 +3,6 @@
 If it were reported as gone, a member with older data would be forced.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Discovery finds the files behind Quadlet's generated unit, and refuses rootless Podman."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.unit.etcd.quadlets import DROP_IN, ENVIRONMENT, FOLDER, GENERATED, QUADLET, VOLUMES

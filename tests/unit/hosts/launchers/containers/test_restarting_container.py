@@ -1,7 +1,5 @@
 """The versions of etcd's programs are read while their container keeps restarting."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from requorum.hosts.facts.machine.system import _VERSIONS

@@ -1,7 +1,5 @@
 """What Compose and Docker report about a member."""
 
-from __future__ import annotations
-
 import json
 
 from requorum.etcd.config.compose.project import Created, Project

@@ -1,7 +1,5 @@
 """Run the discovery on a fake host."""
 
-from __future__ import annotations
-
 import pytest
 
 from requorum.hosts.launchers.facts.discovery_errors import DiscoveryError

@@ -1,7 +1,5 @@
 """Add services and containers to a fake host."""
 
-from __future__ import annotations
-
 import json
 
 from tests.unit.hosts.facts.fake_systemd_host import FakeSystemdHost

@@ -1,7 +1,5 @@
 """What a host prints about a unit or a static pod."""
 
-from __future__ import annotations
-
 import base64
 
 from lab import pods

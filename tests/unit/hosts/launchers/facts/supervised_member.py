@@ -1,7 +1,5 @@
 """The definition of a member that supervisord runs."""
 
-from __future__ import annotations
-
 from requorum.etcd.config.model import URL_SETTINGS
 from tests.unit.etcd.units import unit
 from tests.unit.hosts.launchers.facts.discoveries import SYSTEM

@@ -1,7 +1,5 @@
 """etcd is found by its process and not by names, and what stops with it is named. The host is a fake."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 from types import SimpleNamespace

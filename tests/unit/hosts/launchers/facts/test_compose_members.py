@@ -1,7 +1,5 @@
 """Several members on one host are told from a Compose file that several hosts share."""
 
-from __future__ import annotations
-
 import json
 from types import SimpleNamespace
 

@@ -1,7 +1,5 @@
 """What follows from Compose's report about a service. The reports here are fakes."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """The commands that move etcd's data out of its container run in Bash, with a fake of Docker."""
 
-from __future__ import annotations
-
 import subprocess
 from dataclasses import replace
 from pathlib import Path

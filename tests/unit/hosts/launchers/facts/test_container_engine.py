@@ -1,7 +1,5 @@
 """Discovery takes a unit's volumes and image from the container engine. The engines here are fakes."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Discovery from end to end: the real command on a fake host, and its interpretation."""
 
-from __future__ import annotations
-
 import pwd
 import re
 from dataclasses import replace

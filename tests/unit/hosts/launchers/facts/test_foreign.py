@@ -1,7 +1,5 @@
 """An etcd that another tool has to recover is named, on a fake host. Its Docker is stopped."""
 
-from __future__ import annotations
-
 import socket
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Which etcdctl and etcdutl are used if both the image and the host have them. The host and the programs are fakes."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """What stops and starts a member without an editable definition is recognized, on a fake host. Its Docker is stopped."""
 
-from __future__ import annotations
-
 import json
 import shlex
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """A definition that is read-only by design gets the data-only runtime. A failed file system is still named."""
 
-from __future__ import annotations
-
 import os
 from dataclasses import replace
 from pathlib import Path

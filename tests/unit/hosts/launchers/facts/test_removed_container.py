@@ -1,7 +1,5 @@
 """A host on which `docker compose down` has left only the project's files."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

@@ -1,7 +1,5 @@
 """The command that detects the runtime, run in a temporary root directory."""
 
-from __future__ import annotations
-
 import json
 import os
 import subprocess

@@ -1,7 +1,5 @@
 """Parsing of the runtime facts, of static pod manifests, and of Requorum's force lines in etcd.conf."""
 
-from __future__ import annotations
-
 import base64
 import re
 

@@ -1,7 +1,5 @@
 """One class and one line in the registry add a launcher. The toy supervisor here has one file for each service."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

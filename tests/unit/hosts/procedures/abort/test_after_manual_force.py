@@ -1,7 +1,5 @@
 """An abort after an operator has forced a new cluster on another host by hand."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import replace
 

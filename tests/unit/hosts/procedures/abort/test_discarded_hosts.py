@@ -1,7 +1,5 @@
 """An abort judges the point of no return by the kept history, and not by one that the recovery was to discard."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """What an abort leaves alone: removed members stay fenced, and an earlier forced start stays recorded."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable
 from dataclasses import replace

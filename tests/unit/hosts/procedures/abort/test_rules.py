@@ -1,7 +1,5 @@
 """What an unfinished recovery has changed, whether it can be rolled back, and the changes that do so."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """Fake hosts from which a backup is taken."""
 
-from __future__ import annotations
-
 import subprocess
 from dataclasses import dataclass, field, replace
 from hashlib import sha256

@@ -1,7 +1,5 @@
 """What a backup has of a kubeadm control plane, with fake hosts."""
 
-from __future__ import annotations
-
 import io
 import tarfile
 from dataclasses import replace

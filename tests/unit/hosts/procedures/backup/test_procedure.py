@@ -1,7 +1,5 @@
 """`requorum backup` with fake hosts: local shells whose fake etcdctl saves a recorded snapshot."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import threading

@@ -1,7 +1,5 @@
 """`requorum verify -i FILE` tests the newest backup as a run. The sandbox itself is left to a rehearsal."""
 
-from __future__ import annotations
-
 import json
 import pickle
 import shutil

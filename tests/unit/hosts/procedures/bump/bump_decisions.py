@@ -1,7 +1,5 @@
 """Decide on a revision bump for a survivor."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import Path
 from typing import Any

@@ -1,7 +1,5 @@
 """The revision bump after a forced start: when it is made, and how a recovery resumes around it."""
 
-from __future__ import annotations
-
 import subprocess
 from dataclasses import replace
 from pathlib import Path

@@ -1,7 +1,5 @@
 """When the survivor's copy is begun in the background. tests/real_etcd/test_early_copy.py makes it with real etcd."""
 
-from __future__ import annotations
-
 import fcntl
 import os
 from concurrent.futures import ThreadPoolExecutor, wait

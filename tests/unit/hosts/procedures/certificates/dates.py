@@ -1,7 +1,5 @@
 """The dates of expired certificates."""
 
-from __future__ import annotations
-
 from datetime import timedelta
 
 from tests.unit.made_certificates import NOW

@@ -1,7 +1,5 @@
 """Sign and install certificates in a temporary directory."""
 
-from __future__ import annotations
-
 from requorum.hosts.changes.files import WriteFile
 from requorum.hosts.facts.pki import ca
 from requorum.hosts.facts.pki.certificate_requests import FOLDER

@@ -1,7 +1,5 @@
 """The certificates of a kubeadm node in a temporary directory."""
 
-from __future__ import annotations
-
 import time
 from dataclasses import dataclass, replace
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Members with certificate files, and the orders that replace them."""
 
-from __future__ import annotations
-
 import time
 from dataclasses import replace
 

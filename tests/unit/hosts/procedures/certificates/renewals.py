@@ -1,7 +1,5 @@
 """A run that renews certificates."""
 
-from __future__ import annotations
-
 from requorum.common.parsing.urls import host_of
 from requorum.common.request import Request
 from requorum.etcd.tls.certificates import Certificates

@@ -1,7 +1,5 @@
 """Check the chain that a server presents."""
 
-from __future__ import annotations
-
 import socket
 import ssl
 import threading

@@ -1,7 +1,5 @@
 """Certificate files of several shapes, and what their replacement must keep."""
 
-from __future__ import annotations
-
 import re
 import time
 from dataclasses import replace

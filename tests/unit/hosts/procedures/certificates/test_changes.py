@@ -1,7 +1,5 @@
 """Certificates really issued with openssl, by a CA in a temporary directory."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 from pathlib import Path

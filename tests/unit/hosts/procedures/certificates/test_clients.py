@@ -1,7 +1,5 @@
 """Which files beside a member's certificates are named as expired client certificates."""
 
-from __future__ import annotations
-
 import subprocess
 from dataclasses import replace
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Only the certificates that the first write needs are issued before it."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """Renewal, repair and a new address have the same guards, and the same rules for chains."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """A kubeadm node's certificates, from the facts to the installed files. openssl really runs, in a temporary directory."""
 
-from __future__ import annotations
-
 import shutil
 import time
 from dataclasses import replace

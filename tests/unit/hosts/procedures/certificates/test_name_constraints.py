@@ -1,7 +1,5 @@
 """New certificates have no name that their CA forbids."""
 
-from __future__ import annotations
-
 from ipaddress import ip_network
 
 import pytest

@@ -1,7 +1,5 @@
 """When expired or wrong certificates are replaced, what the new ones keep, and when the run refuses."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import replace
 from datetime import timedelta

@@ -1,7 +1,5 @@
 """--renew-certificates: what is renewed, in which order, and when the run refuses."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from datetime import timedelta
 from pathlib import Path

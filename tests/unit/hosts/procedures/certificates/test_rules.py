@@ -1,7 +1,5 @@
 """The single guards and boundaries of the rules for certificates."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from datetime import timedelta
 

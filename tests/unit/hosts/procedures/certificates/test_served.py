@@ -1,7 +1,5 @@
 """What a member presents is verified as a client that trusts only the root would. The server is on loopback."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.unit.hosts.procedures.certificates.served_chains import check_presented_chain

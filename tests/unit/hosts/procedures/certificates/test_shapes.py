@@ -1,7 +1,5 @@
 """A replacement keeps what else its file and its certificate had. openssl really runs, in a temporary directory."""
 
-from __future__ import annotations
-
 import os
 from dataclasses import replace
 

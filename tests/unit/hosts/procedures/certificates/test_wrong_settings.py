@@ -1,7 +1,5 @@
 """A setting that names the wrong file is corrected, and no certificate is replaced for it."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from datetime import timedelta
 

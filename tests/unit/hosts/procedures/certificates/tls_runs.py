@@ -1,7 +1,5 @@
 """Runs on members that use TLS."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import Path
 

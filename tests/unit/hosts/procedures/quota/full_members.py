@@ -1,7 +1,5 @@
 """Examine members whose quota is full."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable
 from dataclasses import replace

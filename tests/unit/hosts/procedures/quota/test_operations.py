@@ -1,7 +1,5 @@
 """Measure and defragment a full database, with fakes of etcdctl and the kubelet."""
 
-from __future__ import annotations
-
 from contextlib import nullcontext
 from pathlib import Path
 from types import SimpleNamespace

@@ -1,7 +1,5 @@
 """When space is freed or the quota is raised, and when that is refused. The hosts and the measurements are fakes."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """Treat local directories as the data directories of hosts, for the sources of a replay."""
 
-from __future__ import annotations
-
 import subprocess
 from collections.abc import Iterator
 from contextlib import closing, contextmanager

@@ -1,7 +1,5 @@
 """Fake hosts that have databases and WALs for a replay."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from tests.unit.etcd.wal_writer import FIRST, Writer

@@ -1,7 +1,5 @@
 """The snapshot and the marker of a restore."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from requorum.etcd.restore import Restore, RestoredMember

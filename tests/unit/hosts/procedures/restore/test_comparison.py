@@ -1,7 +1,5 @@
 """Compare restored members with their snapshot."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from requorum.hosts.procedures.restore.fixture import compare_members

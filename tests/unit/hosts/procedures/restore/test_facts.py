@@ -1,7 +1,5 @@
 """Comparing the recorded data of a stopped member with a recorded snapshot."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import Path
 from typing import cast

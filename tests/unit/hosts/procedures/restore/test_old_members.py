@@ -1,7 +1,5 @@
 """The old cluster's members are dropped from a database that a tool before etcd 3.5 restores."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """The changes of a restore at each of its stages, their effect on a plan, and their rollback."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import replace
 from pathlib import PurePosixPath

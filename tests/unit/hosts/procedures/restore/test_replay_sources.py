@@ -1,7 +1,5 @@
 """Which entries are replayed from damaged or differing WALs. tests/real_etcd/test_sources.py uses the files of real etcd."""
 
-from __future__ import annotations
-
 import random
 from dataclasses import replace
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The diagnosis of a restore: beginning, resuming and repeating it, and the old members that return afterwards."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

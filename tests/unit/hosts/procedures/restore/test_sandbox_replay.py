@@ -1,7 +1,5 @@
 """The sandbox's WAL, and the refusals of a replay. tests/real_etcd/test_replay.py runs real etcd on it."""
 
-from __future__ import annotations
-
 import io
 from pathlib import Path, PurePosixPath
 from typing import cast

@@ -1,7 +1,5 @@
 """Which hosts get the snapshot and the sandbox, and what a refusal leaves on them. The sandbox itself is a fake."""
 
-from __future__ import annotations
-
 import hashlib
 import subprocess
 from dataclasses import dataclass, replace

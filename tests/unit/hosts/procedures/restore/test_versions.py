@@ -1,7 +1,5 @@
 """Which hosts can load a snapshot, by their versions."""
 
-from __future__ import annotations
-
 from pathlib import PurePosixPath
 
 import pytest

@@ -1,7 +1,5 @@
 """Scripts that start etcd are refused if a recovery could make them delete data. Bash judges each expectation."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 from dataclasses import replace

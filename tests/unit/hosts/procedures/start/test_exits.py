@@ -1,7 +1,5 @@
 """A start tells an exit of etcd from a timeout. The hosts are fakes, and the executor is real."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 
 import pytest

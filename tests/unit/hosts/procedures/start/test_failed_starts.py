@@ -1,7 +1,5 @@
 """What follows when etcd has failed to start: the data is blamed only on evidence, and a cause that has gone blocks nothing."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

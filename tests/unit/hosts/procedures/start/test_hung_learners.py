@@ -1,7 +1,5 @@
 """If the started members hang for an unknown cause, the failure also names a learner that hangs."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from types import SimpleNamespace
 

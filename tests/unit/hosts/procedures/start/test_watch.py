@@ -1,7 +1,5 @@
 """A member that the kubelet keeps stopping is judged by what it does now."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from types import SimpleNamespace
 

@@ -1,7 +1,5 @@
 """When an undelete acts, and when it refuses. The hosts and their keys are fakes."""
 
-from __future__ import annotations
-
 import os
 import time
 from collections.abc import Callable

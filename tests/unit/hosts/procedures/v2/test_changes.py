@@ -1,7 +1,5 @@
 """The script around `etcdctl backup`. tests/real_etcd/test_v2_backup.py runs it with the real programs."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

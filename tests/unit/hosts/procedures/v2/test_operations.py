@@ -1,7 +1,5 @@
 """The v2 backup operation, the space and tools it needs, and a quorum that only the v2 API reports."""
 
-from __future__ import annotations
-
 import shlex
 import subprocess
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """The final snapshot that is saved during the last join."""
 
-from __future__ import annotations
-
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Fetching during a recovery: a real journal and executor, and a fake host that runs scripts with the local bash."""
 
-from __future__ import annotations
-
 import os
 import signal
 import threading

@@ -1,7 +1,5 @@
 """A copy that `snapshot status` cannot read is accepted only if nothing says that it is damaged."""
 
-from __future__ import annotations
-
 from pathlib import Path, PurePosixPath
 from types import SimpleNamespace
 

@@ -1,7 +1,5 @@
 """Whatever is left of a member's data is copied and fetched."""
 
-from __future__ import annotations
-
 import tarfile
 from dataclasses import replace
 from pathlib import Path, PurePosixPath

@@ -1,7 +1,5 @@
 """A copy stays on its host only if the final snapshot has all of its history."""
 
-from __future__ import annotations
-
 import os
 from dataclasses import replace
 

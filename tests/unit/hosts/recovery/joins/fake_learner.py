@@ -1,7 +1,5 @@
 """A fake etcd against which a learner is verified."""
 
-from __future__ import annotations
-
 import json
 from contextlib import nullcontext
 from types import SimpleNamespace

@@ -1,7 +1,5 @@
 """A new member that replays the whole WAL can fill its quota. Neither its join nor the rollback may leave the alarm."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import replace
 from types import SimpleNamespace

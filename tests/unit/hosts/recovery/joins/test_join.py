@@ -1,7 +1,5 @@
 """A learner is verified before it is promoted, and a joined member is compared with the survivor."""
 
-from __future__ import annotations
-
 import pytest
 
 from requorum.etcd.api.responses import Api, Hash, Status

@@ -1,7 +1,5 @@
 """The order of hosts within a step. etcd adds no member while another one is added but not yet a running voter."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import cast

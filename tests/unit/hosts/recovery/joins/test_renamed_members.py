@@ -1,7 +1,5 @@
 """A member that a copy of its data has renamed has to announce itself again."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from types import SimpleNamespace
 from typing import cast

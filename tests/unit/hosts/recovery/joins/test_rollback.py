@@ -1,7 +1,5 @@
 """The survivor may be forced a second time once per recovery, and only if nothing can be lost."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import Path
 from types import SimpleNamespace

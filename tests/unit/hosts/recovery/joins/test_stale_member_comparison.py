@@ -1,7 +1,5 @@
 """Compare a removed member with the survivor: both revisions, and counts of differing keys."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import Path
 from types import SimpleNamespace

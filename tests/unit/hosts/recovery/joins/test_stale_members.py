@@ -1,7 +1,5 @@
 """Probing unreachable hosts just before the forced start: what counts as a sign of life, and what follows from it."""
 
-from __future__ import annotations
-
 import socket
 import threading
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """When the forced process is restarted, and which timers it gets until then."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import Path
 from types import SimpleNamespace as Fake

@@ -1,7 +1,5 @@
 """Restoring a pod's liveness probe restarts it, so that is done only while every other member is healthy."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from contextlib import AbstractContextManager, nullcontext
 from types import SimpleNamespace

@@ -1,7 +1,5 @@
 """Which differences between members may be writes. The members' key listings are faked."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 import pytest

@@ -1,7 +1,5 @@
 """A known record can be taken off the end of etcd's hash. tests/real_etcd/test_bump_hashes.py uses that with real etcd."""
 
-from __future__ import annotations
-
 import random
 
 from requorum.etcd.storage.wal.segment import crc32c

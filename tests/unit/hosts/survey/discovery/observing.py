@@ -1,7 +1,5 @@
 """Observe a member whose files and process are on this machine."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 
 from requorum.hosts.launchers.facts.discovery import Discovered

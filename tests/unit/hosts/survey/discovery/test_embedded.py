@@ -1,7 +1,5 @@
 """An etcd inside another program is refused before anything changes. Docker is a fake that has the container's files."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 from dataclasses import replace

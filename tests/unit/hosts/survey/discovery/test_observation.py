@@ -1,7 +1,5 @@
 """The settings of a member that is down, and has neither data nor a log. tests/real_etcd has those of a real etcd."""
 
-from __future__ import annotations
-
 import json
 import os
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Which hosts count as emptied, and what a run does with them. The hosts are fakes."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from types import SimpleNamespace
 

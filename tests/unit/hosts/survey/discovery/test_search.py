@@ -1,7 +1,5 @@
 """The search for data runs on real files."""
 
-from __future__ import annotations
-
 import lzma
 from pathlib import Path
 
