@@ -141,7 +141,9 @@ class Lanes:
     def add_node(self, node: WorkerController) -> None:
         self._lanes[node] = Lane()
 
-    def add_node_collection(self, node: WorkerController, collection: Sequence[str]) -> None:
+    def add_node_collection(
+        self, node: WorkerController, collection: Sequence[str], group_names: Sequence[str | None] | None = None
+    ) -> None:
         self._collections[node] = list(collection)
 
     def schedule(self) -> None:

@@ -87,7 +87,7 @@ def select(tests: list[Collected], environment: str) -> list[str]:
 
 @pytest.fixture(scope="module")
 def in_every_run(tests: list[Collected]) -> list[str]:
-    return select(tests, "quick") + select(tests, "py{310,315}") + select(tests, "ci")
+    return select(tests, "quick") + select(tests, "bare") + select(tests, "ci")
 
 
 def test_every_test_is_in_one_tier(tests: list[Collected]) -> None:
