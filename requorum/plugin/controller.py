@@ -153,16 +153,14 @@ class Controller(StepRunner):
     def _new_follower(self) -> Follower:
         run = self.run
         is_muted = options.IN_FLEET in self._config.stash and not self._is_verbose
-        refusals = getattr(self._config.option, "dist", "no") != "no"
         if self._is_verbose:
-            return Follower(run.journal, self._write, self.mode, refusals=refusals, columns=self._screen.columns)
+            return Follower(run.journal, self._write, self.mode, columns=self._screen.columns)
         return BriefFollower(
             run.journal,
             self._write,
             self.mode,
             self._status,
             HostNames(run.inventory.all_names).shorten,
-            refusals=refusals,
             lists_every_step=not (invocation.is_command() or is_muted),
         )
 

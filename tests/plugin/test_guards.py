@@ -81,7 +81,7 @@ def test_a_plugin_that_drops_a_step_is_refused(project: Project, args: tuple[str
     assert_nothing_began(project, result.exit, result.output)
     text = "A recovery must run every step, in order."
     lines = [line for line in result.output.splitlines() if text in line]
-    assert [line.split()[0] for line in lines] == ["refused" if args else "ERROR:"], result.output
+    assert [line.split()[0] for line in lines] == ["ERROR:"], result.output
     assert "1 step would be left out, starting with" in result.flat
     assert [record.text.startswith(text) for record in project.records(Noted)] == [True]
 

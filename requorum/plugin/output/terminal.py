@@ -62,7 +62,6 @@ class Follower:
     `--preconditions` gets one line for each precondition, instead of one for each step and host.
 
     Args:
-        refusals: also print why the steps were refused. pytest prints that itself unless a worker found the reason.
         columns: the terminal's width. Without one, a step's result always stays on one line, for grep.
     """
 
@@ -72,11 +71,9 @@ class Follower:
         write: Write,
         mode: Mode,
         *,
-        refusals: bool = False,
         columns: int | None = None,
     ) -> None:
         self._tail, self._write, self._mode = Tail(journal.path), write, mode
-        self._refusals = refusals
         self._columns = columns
         self._readiness = Readiness() if mode == "preconditions" else None
         self._steps: dict[str, PlannedStep] = {}
@@ -147,8 +144,6 @@ class Follower:
         elif isinstance(record, Noted) and record.step:
             if record.topic not in SHOWN_ELSEWHERE:
                 self._print_message("note", entry, record.step, record.text)
-        elif isinstance(record, Noted) and self._refusals:
-            self._write(labelled("refused", record.text), "failed")
         elif isinstance(record, ChangeEnded) and self._mode == "plan":
             self._print_planned_change(entry, record)
         elif isinstance(record, PhaseEnded) and record.outcome == "deferred":
@@ -246,10 +241,9 @@ class BriefFollower(Follower):
         status: Callable[[str], None],
         shorten: Callable[[str], str],
         *,
-        refusals: bool = False,
         lists_every_step: bool = False,
     ) -> None:
-        super().__init__(journal, write, mode, refusals=refusals)
+        super().__init__(journal, write, mode)
         self._lists_every_step = lists_every_step
         self._show_status, self._shorten = status, shorten
         self.notes: list[str] = []

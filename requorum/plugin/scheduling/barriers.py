@@ -259,8 +259,6 @@ class Barriers:
 
     @pytest.hookimpl(optionalhook=True)
     def pytest_testnodedown(self, node: WorkerController, error: object | None) -> None:
-        """Block all later steps if a worker dies, even an idle one, or has refused the steps that it collected."""
+        """Block all later steps if a worker dies, even an idle one."""
         if error:
             self.block(f"worker {node.gateway.id} died ({error})")
-        elif node.workeroutput["exitstatus"] == pytest.ExitCode.USAGE_ERROR:
-            self.block(f"worker {node.gateway.id} refused the steps")

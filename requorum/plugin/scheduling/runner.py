@@ -176,7 +176,7 @@ class StepRunner:
 
     @contextmanager
     def _journaling_refusals(self) -> Iterator[None]:
-        """Add a usage error to the journal, because pytest does not print what a worker raises while collecting."""
+        """Add a usage error to the journal, so that the report says why no step has run."""
         try:
             yield
         except pytest.UsageError as error:
