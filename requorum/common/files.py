@@ -58,6 +58,15 @@ def write_atomically(to: Path, data: bytes) -> None:
         file.write(data)
 
 
+def is_present(path: Path) -> bool:
+    """Return whether a path exists. Raises OSError if that is unknown, where `Path.exists` would deny it."""
+    try:
+        path.stat()
+    except FileNotFoundError, NotADirectoryError:
+        return False
+    return True
+
+
 def sync_directory(directory: Path) -> None:
     """Write a directory's entries to disk, where its permissions and its file system allow that. Raises OSError."""
     try:

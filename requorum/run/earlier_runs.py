@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING
 
 from requorum.audit.journal.file import MAX_BYTES, Entry, Journal, VerificationError
 from requorum.audit.journal.records import MemberMeasured, PerformanceMeasured, Planned, Run, RunOutline, VerdictGiven
+from requorum.common.files import is_present
 from requorum.common.threads import start_daemon
 
 if TYPE_CHECKING:
@@ -69,7 +70,7 @@ def read_previous_check(own: Path) -> dict[str, MemberMeasured]:
 
 def _collect(own: Path, recoveries: Mapping[str, str], outlines: dict[str, RunOutline], deadline: float) -> None:
     with suppress(OSError):
-        names = {path.name for path in own.parent.iterdir() if (path / "journal.jsonl").exists()} - {own.name}
+        names = {path.name for path in own.parent.iterdir() if is_present(path / "journal.jsonl")} - {own.name}
         for name in recoveries.keys() - names:
             outlines[name] = replace(outlines[name], availability="missing")
         later = [name for name in names if min(recoveries) < name and name[:1].isdigit() and name not in recoveries]

@@ -12,6 +12,7 @@ from pathlib import Path
 from typing import Literal
 
 from requorum.common.fetched import locate
+from requorum.common.files import is_present
 from requorum.common.parsing.backup_names import ENCRYPTED, MANIFEST
 from requorum.common.parsing.utf8 import printable
 from requorum.common.problems import Problem
@@ -142,7 +143,7 @@ def _collect(paths: Sequence[Path], search: Search) -> list[Input]:
 def _find(given: Path, search: Search) -> list[File]:
     """Return etcd's files in a path. If there are none, as in the copy of an emptied host, note why it is left out."""
     with reading(printable(str(given))):
-        if not given.exists() and not given.is_symlink():
+        if not given.is_symlink() and not is_present(given):
             raise refusal("snapshot-not-found", f"{given} does not exist on this machine.")
         starts, known = _widen(given), len(search.left_out)
     known_damage = len(search.unopened)

@@ -15,6 +15,7 @@ from types import ModuleType
 
 import pytest
 
+from requorum.common.files import is_present
 from requorum.plugin.site.errors import SITE_ERRORS, SiteError, describe_error, is_site_file, locate_error
 from requorum.plugin.site.names import CONFTEST, StepName, is_file_named, without_separators
 from requorum.plugin.site.placement import Shipped, is_plain
@@ -129,7 +130,7 @@ def load_sites(config: pytest.Config, roots: Sequence[Path], shipped: Shipped, s
         files: list[Path] = []
         fault = ""
         try:
-            if part.is_dir():
+            if is_present(part) and part.is_dir():
                 files = [*root.glob(CONFTEST), *_python_files(part)]
             elif {"checks", "runbook"}.isdisjoint(os.listdir(root)):
                 fault = f"{root}, which the inventory's `steps` names, contains neither runbook/ nor checks/."

@@ -11,6 +11,7 @@ from pathlib import Path, PurePosixPath
 
 from requorum.common import invocation
 from requorum.common.fetched import RUNS, find_directories, locate
+from requorum.common.files import is_present
 from requorum.common.host_names import expand_host, find_hosts
 from requorum.common.parsing.backup_names import ENCRYPTED, MANIFEST, SNAPSHOT
 from requorum.common.parsing.location import S3Url, is_url, parse_location
@@ -147,11 +148,11 @@ class SnapshotSource:
         given = Path(self._text)
         path = locate(given)
         try:
-            if not path.exists():
+            if not is_present(path):
                 raise self._not_found()
             if path.name == MANIFEST or (path.name in _SNAPSHOT_NAMES and _is_backup(path.parent)):
                 path = path.parent
-            is_backup, archives = path.is_dir() and (path / MANIFEST).exists(), []
+            is_backup, archives = is_present(path / MANIFEST), []
             if path.is_dir() and not is_backup:
                 archives = list_archives(find_directories(given) or [path])
                 path = archives[0] if archives else self._snapshot_in(path)
