@@ -28,7 +28,7 @@ def installed_names(distribution: str) -> set[str]:
 
 
 def copy_python(lab: Lab, host: str, prefix: str) -> str:
-    """Copy this Python to a host, with the shared libraries that the host lacks. Return the program's path there."""
+    """Copy this Python to a host, with the shared libraries that it needs. Return the program's path there."""
     library, python = Path(sysconfig.get_path("stdlib")), Path(sys.executable).resolve()
     unused = [f"--exclude={name}" for name in ("site-packages", "test", "config-3*", "*.opt-?.pyc")]
     _copy(lab, host, python.parent, f"{prefix}/bin", python.name)
@@ -37,7 +37,11 @@ def copy_python(lab: Lab, host: str, prefix: str) -> str:
     present = lab.run(host, "ldconfig -p").stdout.split()
     for path in map(Path, set(re.findall(r"=> (/\S+)", linked))):
         if path.name not in present:
+            _copy(lab, host, path.parent, "/usr/local/lib", "--dereference", path.name)
+        elif path.resolve().is_relative_to(library.resolve().parent):
+            # Python may bring a newer OpenSSL, which only its own modules may load.
             _copy(lab, host, path.parent, f"{prefix}/lib", "--dereference", path.name)
+    lab.run(host, "ldconfig")
     return f"{prefix}/bin/{python.name}"
 
 
@@ -64,7 +68,6 @@ class Console:
         """Run `requorum ARGUMENTS` in the user's home directory, and check its exit code and output."""
         variables = self.variables | {
             "PYTHONHOME": PREFIX,
-            "LD_LIBRARY_PATH": f"{PREFIX}/lib",
             "PYTHONPATH": f"{PREFIX}/source:{PREFIX}/packages",
         }
         if kill_after:

@@ -31,8 +31,8 @@ def read_blocks(language: str) -> list[str]:
 
 def install_requorum(lab: Lab, tmp_path: Path) -> None:
     """Install this Python, the wheel and its extras. pip runs here, because the host has no package index."""
-    python = copy_python(lab, CONTROL, "/usr/local")
-    lab.run(CONTROL, f"ldconfig && {python} -m venv --without-pip /opt/requorum")
+    python = copy_python(lab, CONTROL, "/opt/python")
+    lab.run(CONTROL, f"{python} -m venv --without-pip /opt/requorum")
     packages = f"opt/requorum/lib/{Path(python).name}/site-packages"
     pip = [sys.executable, "-m", "pip", "install", "--quiet", "--no-compile", f"--target={tmp_path / packages}"]
     subprocess.run([*pip, f"{build_wheel(tmp_path)}[s3,age]"], check=True, timeout=600)
