@@ -67,8 +67,8 @@ def render(results: Sequence[Mapping[str, Any]]) -> str:
         raise ValueError(f"the results have different setups: {'; '.join(sorted(setups | releases))}")
     rows = _merge(results)
     sides = (OURS, OTHER, PEER) if releases else (OURS, PEER)
-    compared = "".join(f"{release}, " for release in releases)
-    parts = [f"Seconds of **this release**, {compared}and the bare commands, with {setups.pop()}:\n"]
+    compared = "".join(f"{release}/" for release in releases)
+    parts = [f"Times are in seconds, as **this release**/{compared}bare commands, with {setups.pop()}:\n"]
     if recoveries := [row for name in RECOVERIES for row in rows if row.command == name]:
         parts.append(_render_recoveries(recoveries, sides))
     if others := [row for row in rows if row.command not in RECOVERIES]:

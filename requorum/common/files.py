@@ -59,7 +59,7 @@ def write_atomically(to: Path, data: bytes) -> None:
 
 
 def is_present(path: Path) -> bool:
-    """Return whether a path exists. Raises OSError if that is unknown, where `Path.exists` would deny it."""
+    """Return whether a path exists. Unlike `Path.exists`, this raises OSError if access is denied or fails."""
     try:
         path.stat()
     except FileNotFoundError, NotADirectoryError:

@@ -5,7 +5,7 @@ import pickle
 import time
 from contextlib import nullcontext, suppress
 from dataclasses import replace
-from typing import TYPE_CHECKING, NoReturn
+from typing import TYPE_CHECKING, NoReturn, cast
 
 import pytest
 
@@ -56,7 +56,7 @@ from requorum.plugin.screens.problems import show_problems
 from requorum.plugin.screens.state import show_state
 from requorum.plugin.site.pending import find_pending
 from requorum.plugin.site.skipping import admit_sites
-from requorum.plugin.steps.failure import Failure, failure_block
+from requorum.plugin.steps.failure import failure_block
 from requorum.remote import RemoteError
 from requorum.remote.control_lock import LockedError
 from requorum.run.base_run import BaseRun
@@ -313,22 +313,12 @@ class Controller(StepRunner):
             self._copies = self._settle_copies(is_finished=not (self._stopped or session.exitstatus))
         stopped_in = [report.nodeid for report in self._cut_short or self._failed]
         site_steps = self.sites.name_steps(stopped_in) if self.sites else ()
-        self._stop = Stop(self._list_failures(), site_steps=site_steps)
+        leader = cast(barriers.Barriers, self._config.pluginmanager.get_plugin(barriers.NAME))
+        failed = leader.in_order(self._failed)
+        self._stop = Stop(list(filter(None, map(failure_of, failed))), site_steps=site_steps)
         code = self._end(final, status=int(session.exitstatus))
         if session.exitstatus in (pytest.ExitCode.OK, pytest.ExitCode.TESTS_FAILED, pytest.ExitCode.INTERRUPTED):
             session.exitstatus = code
-
-    def _list_failures(self) -> list[Failure]:
-        """Return the failures in the order of their steps and hosts. Workers report a step's hosts in any order."""
-        positions = {name: position for position, name in enumerate(self.run.inventory.all_names)}
-        by_step: dict[str, list[Failure]] = {}
-        for report in self._failed:
-            if failure := failure_of(report):
-                by_step.setdefault(report.nodeid.partition("[")[0], []).append(failure)
-        failures = []
-        for of_step in by_step.values():
-            failures += sorted(of_step, key=lambda failure: positions.get(failure.host, len(positions)))
-        return failures
 
     def _settle_copies(self, *, is_finished: bool) -> str:
         """Encrypt the fetched copies if that is due, and return where they are."""

@@ -187,7 +187,7 @@ class _Recorder(Keyspace):
                 self._terminating.clear()
             self._loading = revision
         is_recorded = revision > self.first_revision
-        old = self.keys[name] if name in self.keys else None
+        old = self.keys[name] if name in self.keys else None  # `get` would raise and catch, which is slow.
         if old and old.lease:
             self._lease_sizes[old.lease] -= 1
             if not self._lease_sizes[old.lease]:

@@ -163,6 +163,10 @@ class Barriers:
 
     # Results
 
+    def in_order(self, reports: Iterable[pytest.TestReport]) -> list[pytest.TestReport]:
+        """Sort reports by step and host. Workers send those of one step in any order."""
+        return sorted(reports, key=lambda report: self._index.get(report.nodeid, len(self._plan)))
+
     def pytest_collectreport(self, report: pytest.CollectReport) -> None:
         """Block every step if part of the runbook could not be collected."""
         if report.failed:

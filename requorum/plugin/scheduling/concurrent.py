@@ -89,7 +89,7 @@ def bind(function: Callable[..., object], kinds: Mapping[str, type], run: BaseRu
 
 
 def parameter_names(function: Callable[..., object]) -> Collection[str]:
-    """Return a step's parameters. Its annotations are not evaluated, which could fail or import a subject."""
+    """Return a step's parameters. Evaluating its annotations could fail or cause an import, so they stay text."""
     return inspect.signature(function, annotation_format=Format.STRING).parameters.keys()
 
 

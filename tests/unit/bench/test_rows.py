@@ -106,7 +106,7 @@ def test_publishing_replaces_only_the_tables(tmp_path: Path) -> None:
         "Before",
         publish.BEGIN.strip(),
         "",
-        "Seconds of **this release**, 0.9.0, and the bare commands, with etcd 3.4.23:",
+        "Times are in seconds, as **this release**/0.9.0/bare commands, with etcd 3.4.23:",
         "",
         "| Recovery | Data | First write | Whole run | Peak MB |",
         "|---|---|---:|---:|---:|",

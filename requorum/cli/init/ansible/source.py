@@ -204,7 +204,7 @@ def load_source(path: Path) -> Source:
 def _list(path: Path) -> Source:
     """Run Ansible, with the working directory as the playbook's. Raises InitError."""
     environment = {name: value for name, value in os.environ.items() if name not in PASSWORD_VARIABLES} | _ENVIRONMENT
-    # On its display, Ansible 2.22 replaces each value from an encrypted file by a placeholder, even within a host's name.
+    # Without --output, Ansible 2.22 prints $REDACTED$ for each value from an encrypted file, such as the SSH user.
     command = [PROGRAM, "-i", str(path.absolute()), "--playbook-dir=.", "--list", "--output=/dev/stdout"]
     try:
         ended = run_detached(command, SECONDS, environment)
