@@ -182,7 +182,7 @@ def read_bump_revision(value: Value | None) -> bool | None:
         return None
     if value.is_boolean:
         return value.boolean()
-    value.reject("auto, true or false", "write auto to bump the revision where Kubernetes needs it")
+    value.reject("auto, true or false", "write auto to bump the revision whenever writes may be lost")
     return None
 
 
