@@ -18,6 +18,7 @@ from requorum.cli.cluster import count_of, load_cluster, location_argument, warn
 from requorum.cli.json_output import Document, add_option
 from requorum.cli.parser import USAGE_ERROR, Parser, identities_of, path_argument
 from requorum.common import invocation
+from requorum.common.fetched import locate
 from requorum.common.imports import quick_imports
 from requorum.common.parsing.backup_names import MANIFEST
 from requorum.common.parsing.location import Location
@@ -84,6 +85,8 @@ def run(args: argparse.Namespace) -> int:
         args.parser.error(
             "A PATH is tested on one cluster. Give one inventory, or omit PATH to test each newest backup."
         )
+    if isinstance(args.directory, Path) and not os.path.exists(args.directory):
+        args.directory = locate(args.directory)  # A run's records call a fetched copy `backup/NAME`.
     if not isinstance(args.directory, Path) or is_backup(args.directory):
         return _verify_data(args, "backup")
     if os.path.exists(args.directory) and not os.path.isdir(args.directory):

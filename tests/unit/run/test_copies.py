@@ -8,6 +8,7 @@ from pathlib import Path
 
 import pytest
 
+from requorum import cli
 from requorum.audit.integrity.seal import seal_of, write_seal
 from requorum.audit.integrity.verify import Status, verify
 from requorum.audit.integrity.verify_text import describe_verification
@@ -179,6 +180,14 @@ def test_copies_are_verified_where_they_are(tmp_path: Path, request: pytest.Fixt
     verification = verify(run.folder, digest=digest)
     assert verification.status is Status.INTACT
     assert "Fetched files were not checked" in describe_verification(run.folder, verification)
+
+
+def test_a_copy_is_verified_by_the_name_that_the_run_gives_it(capfd: pytest.CaptureFixture[str]) -> None:
+    run = begin()
+    snapshot = run.backup_folder / "snapshot.db"
+    snapshot.write_bytes(GOOD)
+    assert cli.main(["verify", str(run.folder / "backup/snapshot.db")]) == Status.INTACT
+    assert str(snapshot) in capfd.readouterr().out
 
 
 def test_an_earlier_release_may_lack_its_backup_directory_but_nothing_else(tmp_path: Path) -> None:
