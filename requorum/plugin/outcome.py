@@ -256,7 +256,7 @@ def _unsuccessful(
     if status == pytest.ExitCode.INTERNAL_ERROR:
         return "internal error", status, ["A bug in Requorum stopped the run. Please report it.", BUG_REPORT]
     if status == pytest.ExitCode.USAGE_ERROR:
-        return "refused", status, ["The command line was refused.", UNCHANGED]
+        return "refused", status, ["The run was refused because of a mistake in its input.", UNCHANGED]
     if stopped or total.interrupted:
         return "interrupted", INTERRUPTED, [f"{RERUN} It will inspect the hosts and resume."]
     if failed and run.mode == "checks":
