@@ -235,7 +235,7 @@ def test_a_failed_rollback_says_why(begin: Callable[[Mode], StepContext]) -> Non
         raise AssertionError("it cannot be done")
     assert failed.value.failure.effect == "state unknown"
     assert "it cannot be done\nTHE ROLLBACK DID NOT FINISH" in failed.value.failure.found
-    assert "Found: no quorum" in failed.value.failure.found
+    assert "Expected: roll back this step's changes.\nFound: no quorum" in failed.value.failure.found
 
 
 def test_no_rollback_runs_if_the_step_passes(begin: Callable[[Mode], StepContext]) -> None:

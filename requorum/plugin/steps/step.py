@@ -367,7 +367,7 @@ class _Phase:
         except BaseException as error:
             if not context.is_failure(error):
                 raise
-            cause = self._failure(error, "state unknown")
+            cause = action("roll back this step's changes")._failure(error, "state unknown")
             result = f"THE ROLLBACK DID NOT FINISH.\nExpected: {sentence(cause.expected)}\nFound: {cause.found}"
             effect, topic = cause.effect, "rollback-failed"
             problems = (*failure.problems, *cause.problems)
