@@ -38,7 +38,7 @@ from requorum.internal import (
 )
 
 JOIN_ADVICE = (
-    "Correct the fault on the host, then rerun.\n"
+    "Correct the cause, then rerun.\n"
     "To leave this host out for now, list the other hosts under `rejoin:` in the inventory."
 )
 

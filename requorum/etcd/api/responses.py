@@ -69,6 +69,8 @@ class Status:
     """
     bytes_in_use: int = 0
     """The part of `db_bytes` that a defragmentation keeps; 0 before etcd 3.4."""
+    applied_index: int = 0
+    """The last Raft entry that the member has applied; 0 before etcd 3.4."""
 
     @property
     def is_leader(self) -> bool:
@@ -151,6 +153,7 @@ def parse_status(output: str) -> Status:
             is_learner=bool(status.get("isLearner", False)),
             errors=tuple(str(error) for error in status.get("errors") or ()),
             bytes_in_use=int(status.get("dbSizeInUse", 0)),
+            applied_index=int(status.get("raftAppliedIndex", 0)),
         )
     except (ValueError, KeyError, TypeError, IndexError) as error:
         raise ValueError(f"expected an endpoint status in JSON, found {output[:200]!r} ({error})") from None

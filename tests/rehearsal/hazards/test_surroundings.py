@@ -31,7 +31,14 @@ from tests.rehearsal.helpers.hazards import (
 )
 from tests.rehearsal.helpers.meetings import remove_firewall
 from tests.rehearsal.helpers.power_loss import assert_tail_kept, grow_tail
-from tests.rehearsal.helpers.runbook_runs import assert_cluster_complete, assert_outcome, broken, left_behind, run
+from tests.rehearsal.helpers.runbook_runs import (
+    assert_cluster_complete,
+    assert_outcome,
+    broken,
+    left_behind,
+    run,
+    written,
+)
 from tests.rehearsal.helpers.surroundings import fingerprint, known_as, marker_text, user_with, with_hosts
 
 DROP_IN = "/etc/systemd/system/etcd.service.d/temp.conf"
@@ -84,14 +91,19 @@ def test_leftover_force_setting_is_removed(lab3: Lab, host: str, path: str, text
     [(FLAG, "--force-new-cluster"), (VARIABLE, "ETCD_FORCE_NEW_CLUSTER")],
     ids=["argv", "environ"],
 )
-def test_running_process_forced_by_hand_is_restarted(lost: Lab, text: str, how: str) -> None:
+def test_running_process_forced_by_hand_is_restarted(lab3: Lab, text: str, how: str) -> None:
     """An operator followed the guide up to the forced start. The drop-in is gone, but the process still has the flag."""
-    put(lost, "etcd-0", DROP_IN, text)
-    lost.run("etcd-0", f"systemctl daemon-reload && systemctl restart etcd && rm {DROP_IN} && systemctl daemon-reload")
-    lost.wait_healthy(["etcd-0"])
+    # A saved state is like a power loss, after which a manual force can drop a write from the WAL. No host could join then.
+    written(lab3)
+    stop(lab3, LOST)
+    for host in LOST:
+        lab3.run(host, "rm -r /var/lib/etcd/member")
+    put(lab3, "etcd-0", DROP_IN, text)
+    lab3.run("etcd-0", f"systemctl daemon-reload && systemctl restart etcd && rm {DROP_IN} && systemctl daemon-reload")
+    lab3.wait_healthy(["etcd-0"])
     says = [f"{how} in the running process", "3 of 3 members"]
-    assert_outcome(run(lost), exit=0, outcome="recovered", verdict="unfinished", says=says)
-    assert left_behind(lost) == []
+    assert_outcome(run(lab3), exit=0, outcome="recovered", verdict="unfinished", says=says)
+    assert left_behind(lab3) == []
 
 
 def test_force_setting_in_a_working_cluster_is_removed(lab3: Lab) -> None:

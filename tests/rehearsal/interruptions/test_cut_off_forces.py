@@ -76,7 +76,7 @@ def _interrupt_manual_force(lab: Lab) -> None:
 
 
 def _take_raft_snapshot(lab: Lab) -> None:
-    """Follow `explain learner-not-ready`, so that joiners receive the database. It has writes that the WAL lacks."""
+    """Follow the advice for `learner-not-ready`, so that joiners receive the database. It has writes that the WAL lacks."""
     conf = "/etc/etcd/etcd.conf"
     lab.run("etcd-0", f"echo ETCD_SNAPSHOT_COUNT=1 >> {conf} && systemctl restart etcd")
     lab.run("etcd-0", f"sed -i '/^ETCD_SNAPSHOT_COUNT=1$/d' {conf} && systemctl restart etcd")
@@ -105,7 +105,8 @@ def test_removed_members_return_after_an_interrupted_manual_force_and_a_recovery
         wait_state(lab, host, "inactive")
     first = run(lab, inventory=inventory)
     says = [
-        "[learner-not-ready] etcd-1.example.com: The learner is at revision ",
+        "[learner-not-ready] etcd-0.example.com: The learner is at revision ",
+        "In /etc/etcd/etcd.conf, set `ETCD_SNAPSHOT_COUNT=1`. Then restart etcd",
         "Rolled back: etcd-0.example.com accepts writes. etcd-1.example.com is no longer a member.",
         "requorum explain learner-not-ready",
     ]

@@ -12,16 +12,16 @@ from functools import partial
 
 from requorum.audit.journal.file import JournalError
 from requorum.common import progress
-from requorum.common.problems import REBUILD, Evidence, Problem
+from requorum.common.problems import Problem
 from requorum.common.threads import map_concurrently, read_each
+from requorum.common.wording import lines
 from requorum.etcd.alarms import find_full_members
 from requorum.etcd.api.responses import LEARNER_REFUSAL, Member
 from requorum.etcd.storage.data_dir import DataDir
 from requorum.etcd.storage.membership import voters_of
+from requorum.hosts.diagnosis.advice import advise_edit
 from requorum.hosts.diagnosis.lineage import host_of
 from requorum.hosts.diagnosis.preflight.capacity import LARGE_BYTES, database_bytes, seconds_to_load
-from requorum.hosts.diagnosis.preflight.hosts import LEAVE_OUT
-from requorum.hosts.diagnosis.wording import restore_command
 from requorum.hosts.facts import marker
 from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.facts.shell import CTL
@@ -53,6 +53,8 @@ class Learner:
         self._has_other_data = False
         self._revision = 0
         """The survivor's revision after a test write, which the learner has to reach; 0 before that write."""
+        self._index = 0
+        """The survivor's Raft index after that write; 0 until it is needed."""
 
     def check_ready(self) -> list[Problem]:
         """Return why the learner must not be promoted yet. Empty also if it is a voter already, and under `--plan`."""
@@ -60,12 +62,10 @@ class Learner:
         if not reason:
             return []
         if self._has_other_data:
-            remedy = "Rerun to join this host again. If it differs again, the survivor's WAL does not reproduce its database."
-            rebuild = "Then stop the clients, run `requorum backup`, and rebuild every member from that backup:"
-            problem = Problem("learner-not-ready", self._etcd.name, reason, remedy, evidence=Evidence.CONFLICTING_DATA)
-            return [problem.offering(REBUILD, rebuild, restore_command("BACKUP"))]
-        remedy = self._etcd.log_advice_with("Fix the cause and rerun.", LEAVE_OUT)
-        return [Problem("learner-not-ready", self._etcd.name, reason, remedy)]
+            survivor = self._cluster.survivor
+            summary = f"{reason} The survivor's database probably has writes that its WAL lacks."
+            return [Problem("learner-not-ready", survivor.name, summary, _advise_raft_snapshot(survivor))]
+        return [Problem("learner-not-ready", self._etcd.name, reason, self._etcd.log_advice)]
 
     def find_promoter(self) -> HostFacts:
         """Return the host through which to promote: the leader's under authentication, and otherwise the survivor.
@@ -92,6 +92,7 @@ class Learner:
         if not self._revision:
             self._write_unless_full(listed.id)
             self._revision = survivor.revision()
+            self._index = 0
         revision = self._revision  # A failed count resets it.
         try:
             return self._obstacle_in_responses(listed.id)
@@ -123,6 +124,9 @@ class Learner:
         if alarms:
             return f"The learner has an alarm: {', '.join(alarms)}."
         if status.revision < self._revision:
+            # A learner that has applied the test write's entry is not behind, and would never reach that revision.
+            self._index = self._index or survivor.status.raft_index
+            self._has_other_data = status.applied_index >= self._index
             return f"The learner is at revision {status.revision}. The survivor is at {self._revision}."
         count, expected = map_concurrently(partial(self._count_keys, self._revision), (self._etcd, survivor))
         if count != expected:
@@ -145,6 +149,15 @@ class Learner:
             raise UnexpectedOutputError(
                 etcd.name, expected="a count of keys", found=output, advice=etcd.log_advice
             ) from None
+
+
+def _advise_raft_snapshot(survivor: EtcdMember) -> str:
+    """Return how to make the survivor send its database to new members, instead of its WAL.
+
+    The first restart saves a Raft snapshot. The second drops the earlier entries, which etcd keeps in memory until then.
+    """
+    edit = advise_edit(survivor.read_facts("process"), {"snapshot-count": "1"})
+    return lines(edit, "Once it serves, undo that edit and restart etcd again. New members then receive its database.")
 
 
 def is_restarted_later(cluster: Cluster, survivor: HostFacts) -> bool:

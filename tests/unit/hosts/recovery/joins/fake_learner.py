@@ -12,6 +12,8 @@ from requorum.hosts.recovery.run import Run
 from tests.unit.builders import conf, facts, member, name, node
 from tests.unit.local_shell import Said
 
+LACKING_WAL = "The survivor's database probably has writes that its WAL lacks."
+
 
 class Etcd:
     """A fake member on its own host. It returns nothing for revisions below `compacted`."""
@@ -19,6 +21,7 @@ class Etcd:
     def __init__(self, n: int, *, votes: bool = False, revision: int = 7, keys: int = 3, **other: object) -> None:
         self.n, self.votes, self.revision, self.keys = n, votes, revision, keys
         self.id, self.errors = other.get("id", node(n)), other.get("errors", [])
+        self.applied = other.get("applied", 8)
         self.leader = other.get("leader", node(0))
         self.asked: list[str] = []
         self.hashes = iter((1, 1))
@@ -37,9 +40,8 @@ class Etcd:
             return json.dumps({"header": {"cluster_id": 1}, "members": listed})
         if script == STATUS_COMMAND:
             header = {"cluster_id": 1, "member_id": self.id, "revision": self.revision}
-            return json.dumps(
-                [{"Status": {"header": header, "version": "3.4.23", "errors": self.errors, "leader": self.leader}}]
-            )
+            status = {"header": header, "version": "3.4.23", "errors": self.errors, "leader": self.leader}
+            return json.dumps([{"Status": {**status, "raftIndex": 9, "raftAppliedIndex": self.applied}}])
         if "hashkv" in script:
             hashed = {"hash": next(self.hashes), "compact_revision": next(self.compactions, -1)}
             return json.dumps([{"HashKV": {"header": {"cluster_id": 1}, **hashed}}])
@@ -62,6 +64,7 @@ def cluster(survivor: Etcd, joiner: Etcd, mode: str = "recovery") -> Cluster:
         remotes={name(0): survivor, name(1): joiner}, survey=survey, reached=survey, mode=mode, marker=None, recovery="r1",
         current_diagnosis=SimpleNamespace(survivor=name(0)), backup_folder=None,
         allow_more_time=lambda host, error: False,
+        model=None, assumed=False, surveyor=SimpleNamespace(again=lambda surveyed, *names: surveyed),
         writing_test_key=lambda host, key: nullcontext(),
         inventory=SimpleNamespace(backup=SimpleNamespace(fetch=False, directory="/backup")),
     )  # fmt: skip
@@ -71,6 +74,9 @@ def cluster(survivor: Etcd, joiner: Etcd, mode: str = "recovery") -> Cluster:
 def lacks(joiner: Etcd, *, votes: bool = False, mode: str = "recovery") -> str:
     fixture = cluster(Etcd(0, votes=votes), joiner, mode)
     problems = Learner(fixture, fixture.member(name(1))).check_ready()
-    assert {(problem.code, problem.host) for problem in problems} <= {("learner-not-ready", name(1))}
-    assert all(("--restore BACKUP" in one.remedy) == ("keys at revision" in one.summary) for one in problems)
+    for problem in problems:
+        assert problem.code == "learner-not-ready"
+        is_survivor_at_fault = problem.summary.endswith(LACKING_WAL)
+        assert problem.host == name(0 if is_survivor_at_fault else 1)
+        assert ("ETCD_SNAPSHOT_COUNT=1" in problem.remedy) == is_survivor_at_fault
     return "".join(problem.summary for problem in problems)

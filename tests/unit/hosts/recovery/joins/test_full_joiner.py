@@ -46,7 +46,8 @@ def check_learner(errors: list[str], joiner: Etcd) -> list[str]:
 def test_a_learner_is_still_verified_under_its_own_alarm() -> None:
     assert check_learner([alarm(1)], Etcd(1)) == []
     assert check_learner([alarm(1)], Etcd(1, revision=6)) == ["The learner is at revision 6. The survivor is at 7."]
-    assert check_learner([alarm(1)], Etcd(1, keys=2)) == ["The learner has 2 keys at revision 7. The survivor has 3."]
+    [summary] = check_learner([alarm(1)], Etcd(1, keys=2))
+    assert summary.startswith("The learner has 2 keys at revision 7. The survivor has 3.")
 
 
 @pytest.mark.parametrize("errors", [[], [alarm(0)], [alarm(0), alarm(1)], [alarm(1, "CORRUPT")]])

@@ -9,7 +9,7 @@ from requorum.hosts.survey.comparisons.hashes import COMPACTED, CompactedError
 from requorum.remote import UnexpectedOutputError
 from requorum.run.verdict import Verdict
 from tests.unit.builders import facts, name, node
-from tests.unit.hosts.recovery.joins.fake_learner import Etcd, cluster, lacks
+from tests.unit.hosts.recovery.joins.fake_learner import LACKING_WAL, Etcd, cluster, lacks
 from tests.unit.local_shell import Said
 
 
@@ -24,10 +24,11 @@ def test_a_learner_is_queried_on_its_own_host() -> None:
     ("joiner", "summary"),
     [
         (Etcd(1, revision=6), "The learner is at revision 6. The survivor is at 7."),
+        (Etcd(1, revision=6, applied=9), f"The learner is at revision 6. The survivor is at 7. {LACKING_WAL}"),
         (Etcd(1, id=node(2)), f"Member {node(2):x} responds on this host, instead of the learner {node(1):x}."),
         (Etcd(1, errors=["memberID:1 alarm:NOSPACE"]), "The learner has an alarm: memberID:1 alarm:NOSPACE."),
-        (Etcd(1, keys=2), "The learner has 2 keys at revision 7. The survivor has 3."),
-        (Etcd(1, keys=0), "The learner has 0 keys at revision 7. The survivor has 3."),
+        (Etcd(1, keys=2), f"The learner has 2 keys at revision 7. The survivor has 3. {LACKING_WAL}"),
+        (Etcd(1, keys=0), f"The learner has 0 keys at revision 7. The survivor has 3. {LACKING_WAL}"),
     ],
 )
 def test_a_learner_that_is_not_ready_is_reported(joiner: Etcd, summary: str) -> None:
