@@ -18,7 +18,7 @@ from pathlib import Path
 
 from lab import Lab, checksums, layout_files, saved, wait, writer
 from lab.parallel import in_parallel
-from lab.spec import Host
+from lab.spec import DOMAIN, Host
 from lab.writer import Write
 from requorum.common.fetched import find_directories
 from requorum.etcd.bump import MARGIN, revision_by_clock
@@ -212,6 +212,11 @@ _HEADINGS = {"plan": "PLANNED", "preconditions": "READY", "checks": "PASSED"}
 """The first word of the result, where it is not the result class in capitals."""
 
 
+def _without_domain(text: str) -> str:
+    """The short rows of a screen leave out the hosts' domain, and its details have it."""
+    return text.replace(f".{DOMAIN}", "")
+
+
 def assert_outcome(
     done: Done, *, exit: int, outcome: str, verdict: str | tuple[str, ...], says: Iterable[str] = ()
 ) -> None:
@@ -219,7 +224,7 @@ def assert_outcome(
 
     Args:
         verdict: empty if the run ended before it had one. If timing decides the verdict, a tuple of the possible ones.
-        says: phrases that the output must contain. Line wrapping and runs of spaces are ignored.
+        says: phrases that the output must contain. Line wrapping, runs of spaces and the hosts' domain are ignored.
     """
     assert done.exit == exit, done.output
     assert "Traceback" not in done.output, done.output
@@ -237,7 +242,7 @@ def assert_outcome(
         heading = "RESTORED"
     assert f"\n\n{heading} " in f"\n\n{done.output}", f"expected the result {heading}:\n{done.output}"
     for phrase in says:
-        assert flatten(phrase) in done.flat, f"expected {phrase!r} in:\n{done.output}"
+        assert _without_domain(flatten(phrase)) in _without_domain(done.flat), f"expected {phrase!r} in:\n{done.output}"
     page = done.report.read_text(encoding="utf-8")
     assert verdict in page
     assert str(done.report) in done.output, done.output

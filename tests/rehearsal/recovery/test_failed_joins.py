@@ -258,7 +258,7 @@ def test_the_survivor_dies_while_the_next_host_joins(lab3: Lab, tmp_path: Path, 
         exit=1,
         outcome="failed",
         verdict="lost",
-        says=["THE ROLLBACK DID NOT FINISH.", "then rerun", "run the same command"],
+        says=["THE ROLLBACK DID NOT FINISH.", "then rerun", "rerun pytest runbook/"],
     )
     revive_voter(lab3, how, SURVIVOR)
     if how == "host":

@@ -185,9 +185,7 @@ def test_two_stay_dead_and_come_back_later(past3: Lab, tmp_path: Path, back: str
     assert_outcome(again, exit=0, outcome="healthy", verdict="healthy", says=[sentence])
 
     checked = run(past3, "checks/", inventory=inventory)
-    assert_outcome(
-        checked, exit=1, outcome="failed", verdict="healthy", says=["declared lost", "remove it from etcd.hosts"]
-    )
+    assert_outcome(checked, exit=1, outcome="failed", verdict="healthy", says=["declared lost", "remove its entry"])
 
     past3.boot(*lost, wipe=back == "wiped", new=back == "new")
     done = run(past3, inventory=inventory)
