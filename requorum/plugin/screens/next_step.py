@@ -103,7 +103,7 @@ def _follow_success(run: BaseRun, ended: Ended) -> NextStep:
     if terms.is_rollback:
         return NextStep("To see the state of the cluster, run:", invocation.plain("plan"))
     if ended.awaits:
-        return NextStep("To add the missing hosts once they are ready, run:", invocation.plain("recovery"))
+        return NextStep("Once the missing hosts are ready, and if they are to stay, run:", invocation.plain("recovery"))
     if ended.result == "recovered":
         return NextStep("To check the cluster, run:", invocation.plain("checks"))
     return NextStep()
