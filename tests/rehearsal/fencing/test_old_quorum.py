@@ -12,6 +12,7 @@ from tests.rehearsal.helpers.hazards import partition
 from tests.rehearsal.helpers.killed_runs import Point, stopped
 from tests.rehearsal.helpers.meetings import remove_firewall, run_with_pause
 from tests.rehearsal.helpers.old_quorums import (
+    NO_OLD_KEYS,
     THIRTY_OLD_KEYS,
     assert_fences_and_stops,
     start_old_quorum,
@@ -98,14 +99,14 @@ def test_an_old_quorum_that_does_not_reach_the_survivor(labs: Labs, tmp_path: Pa
         planned = run(lab, "--plan", inventory=inventory)
         assert_outcome(planned, exit=0, outcome="plan", verdict="unfinished", says=["Fence the removed member"])
     done = run(lab, inventory=inventory)
-    assert_rejoined(lab, done, writes, lost, THIRTY_OLD_KEYS, "Nothing is merged")
+    assert_rejoined(lab, done, writes, lost, THIRTY_OLD_KEYS, "data loss 30 keys")
     kept = lab.run(lost[0], "find /var/lib/etcd/openshift-backup-requorum-*/1/member/snap/db").stdout
     assert kept.strip(), "the old data is kept"
     listed = json.loads(lab.etcdctl(SURVIVOR, "get --prefix old/ --keys-only -w json").stdout)
     assert not listed.get("count"), "the old quorum's writes were merged"
 
 
-@pytest.mark.parametrize(("members", "says_of_keys"), [(3, "No key differs"), (5, THIRTY_OLD_KEYS)])
+@pytest.mark.parametrize(("members", "says_of_keys"), [(3, NO_OLD_KEYS), (5, THIRTY_OLD_KEYS)], ids=["3", "5"])
 def test_partitioned_while_another_host_joins(labs: Labs, tmp_path: Path, members: int, says_of_keys: str) -> None:
     """In stage 5 they reach neither the survivor nor the joiner. Three of five form a quorum; one of three does not."""
     lab, lost = lab_and_lost(labs, members)

@@ -10,7 +10,7 @@ from lab import Lab, writer
 from tests.rehearsal.helpers.image_runtimes import RUNTIMES, given
 from tests.rehearsal.helpers.killed_runs import Point, frozen
 from tests.rehearsal.helpers.meetings import pause_at, remove_firewall, run_with_pause
-from tests.rehearsal.helpers.old_quorums import THIRTY_OLD_KEYS, assert_fences_and_stops, start_old_quorum
+from tests.rehearsal.helpers.old_quorums import NO_OLD_KEYS, THIRTY_OLD_KEYS, assert_fences_and_stops, start_old_quorum
 from tests.rehearsal.helpers.runbook_runs import Done, assert_cluster_complete, assert_outcome, for_saboteur, run
 from tests.rehearsal.helpers.stale_members import (
     LOST,
@@ -58,7 +58,7 @@ def test_a_host_that_returns_during_the_fencing(lab3: Lab, tmp_path: Path) -> No
         done = frozen(lab3, AFTER_THE_FORCE, back, output=tmp_path / "first", inventory=inventory, beside=beside)
     assert f"{early}.example.com came back and is now fenced" in done.flat
     assert_not_fenced(done, [late])
-    assert_rejoined(lab3, run(lab3, inventory=inventory), writes, LOST, "No key differs")
+    assert_rejoined(lab3, run(lab3, inventory=inventory), writes, LOST, NO_OLD_KEYS)
 
 
 def test_a_run_that_fails_before_the_fencing(lab3: Lab, tmp_path: Path) -> None:
@@ -72,7 +72,7 @@ def test_a_run_that_fails_before_the_fencing(lab3: Lab, tmp_path: Path) -> None:
     done = run_with_pause(lab3, SNAPSHOT.format(SURVIVOR), back, tmp_path / "meet", inventory=inventory)
     lab3.run(SURVIVOR, "umount /backup")
     assert_not_fenced(done, LOST)
-    assert_rejoined(lab3, run(lab3, inventory=inventory), writes, LOST, "No key differs")
+    assert_rejoined(lab3, run(lab3, inventory=inventory), writes, LOST, NO_OLD_KEYS)
 
 
 @pytest.mark.parametrize("runtime", RUNTIMES)

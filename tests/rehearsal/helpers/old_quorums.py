@@ -7,8 +7,9 @@ from tests.rehearsal.helpers.hazards import firewall
 from tests.rehearsal.helpers.killed_runs import changes
 from tests.rehearsal.helpers.runbook_runs import assert_outcome, run
 
-THIRTY_OLD_KEYS = "keys differ: 30 only on"
-"""How step 47 reports the writes of the old quorum."""
+THIRTY_OLD_KEYS = "has 30 keys that the kept data lacks, and 0 with another value"
+"""How the list of discarded keys reports the writes of the old quorum, with or without a revision bump."""
+NO_OLD_KEYS = "shows no key or value that the kept data lacks"
 
 
 def start_old_quorum(lab: Lab, hosts: list[str]) -> None:

@@ -429,10 +429,13 @@ def compare_stale_member(cluster: Cluster, old: EtcdMember) -> str:
         counts = _count_differences(cluster, old, db, min(revision, current))
     except (DataError, OSError, UnexpectedOutputError) as error:
         reason = error.found if isinstance(error, UnexpectedOutputError) else str(error)
-        if COMPACTED in reason:
-            reason = f"revision {min(revision, current)} has been compacted on the survivor"
-        return f"The removed member cannot be compared with {survivor.name}: {reason.rstrip('.')}. {set_aside}"
+        if COMPACTED not in reason:
+            return f"The removed member cannot be compared with {survivor.name}: {reason.rstrip('.')}. {set_aside}"
+        counts = None  # That is usual after a revision bump. The list of discarded keys uses the backups instead.
     revisions = f"The removed member is at revision {revision}, the survivor at {current}."
+    if counts is None:
+        compacted = f"The survivor has compacted revision {min(revision, current)}, so this step compares no keys."
+        return f"{revisions} {set_aside} {compacted}"
     if not counts:
         return f"{revisions} No key differs at revision {min(revision, current)}."
     return (

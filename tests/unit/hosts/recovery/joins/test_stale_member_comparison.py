@@ -59,8 +59,8 @@ def test_different_values_at_the_same_revision_differ(tmp_path: Path) -> None:
 
 def test_a_failed_comparison_is_reported(tmp_path: Path) -> None:
     assert compare(removed(tmp_path), {REVISION: COMPACTED}) == (
-        "The removed member cannot be compared with etcd-0.example.com: "
-        f"revision {REVISION} has been compacted on the survivor. {KEPT}"
+        f"The removed member is at revision {REVISION}, the survivor at {REVISION + 20}. {KEPT} "
+        f"The survivor has compacted revision {REVISION}, so this step compares no keys."
     )
 
 
