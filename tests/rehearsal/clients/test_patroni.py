@@ -182,6 +182,7 @@ def assert_resumes(standby: Patroni) -> None:
 def test_paused_standby_cluster(standby: Patroni) -> None:
     lab = standby.lab
     lab.run("etcd-0", f"{PATRONICTL} pause --wait")
+    leave_survivor_behind(lab)  # If it were the last leader, no key could be outdated.
     empty(lab, LOST)
     says = ["keeps leader and config", "is paused, and its settings may be outdated"]
     assert_outcome(run(lab), exit=0, outcome="recovered", verdict="lost", says=says)
