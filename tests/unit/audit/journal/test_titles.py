@@ -87,5 +87,5 @@ def test_the_recorded_example_lists_its_forced_start(tmp_path):
     with tarfile.open(PROJECT / "examples/recorded-run.tar.xz") as archive:
         (tmp_path / "journal.jsonl").write_bytes(archive.extractfile("recorded-run/journal.jsonl").read())
     section = render_page(read_report(tmp_path)).partition('<section id="changes">')[2].partition("</section>")[0]
-    assert section.count(FORCED_START) == 1
+    assert section.count(START_ON_COPY) == 1  # The example has a revision bump.
     assert "systemctl start etcd.service" in section
