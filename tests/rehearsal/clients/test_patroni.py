@@ -138,7 +138,8 @@ def test_failsafe_primary_keeps_running(patroni: Patroni, tmp_path: Path, verdic
     empty(patroni.lab, patroni.nodes if arguments else LOST)
     done = assert_recovers(patroni, verdict, *arguments)
     assert done.summary["revision_bump"]
-    assert (patroni.leader(), patroni.sql("etcd-1", "select pg_postmaster_start_time()")) == ("etcd-1", [started])
+    log = patroni.lab.run("etcd-1", "journalctl -u patroni | grep -v 'no action' | tail -n 200").stdout
+    assert (patroni.leader(), patroni.sql("etcd-1", "select pg_postmaster_start_time()")) == ("etcd-1", [started]), log
     change_setting(patroni, patroni.nodes)  # Every node's watch works after the bump.
 
 

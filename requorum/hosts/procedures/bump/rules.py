@@ -11,7 +11,15 @@ from requorum.hosts.diagnosis.lineage import unfinished_join_rollback
 from requorum.hosts.diagnosis.preflight.capacity import check_room_for_bump
 from requorum.hosts.diagnosis.preflight.requirements import check_etcdutl, check_sandbox
 from requorum.hosts.diagnosis.verdict.result import HostDiagnosis
-from requorum.hosts.facts.bump import bump_of, has_v2_data, includes_bump, is_bumped, recorded_bumps, revision_of
+from requorum.hosts.facts.bump import (
+    bump_of,
+    has_v2_data,
+    includes_bump,
+    is_bumped,
+    is_swapping,
+    recorded_bumps,
+    revision_of,
+)
 from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.recovery.run import Run
 from requorum.run.diagnosis import BumpPlan
@@ -63,7 +71,9 @@ def _decide(run: Run) -> tuple[Bump | None, DatabaseBump | Restore | None]:
         recorded = None
     is_lossless = recorded is None and _is_lossless(run, survivor, is_new_force=is_new_force)
     # A survivor that an earlier run has forced is bumped only before it is verified, and never during a join.
-    if not is_new_force and not (survivor.needs_verification and (recorded or wanted is not False)):
+    # A new bump records the cluster's ID, which is unknown while the data is being swapped for its forced copy.
+    can_begin = wanted is not False and not is_swapping(survivor)
+    if not is_new_force and not (survivor.needs_verification and (recorded or can_begin)):
         if is_lossless:
             return decide_bump(None, 0, is_lossless=True), None
         explanation = "The earlier run that forced the cluster made no bump, and writes may have been lost."

@@ -274,6 +274,17 @@ def test_interrupted_swap_is_finished(tmp_path: Path, marker: Marker, stage: str
     assert not (continued.acts and continued.survivor == name(0))
 
 
+def test_swap_of_a_copy_without_a_bump_is_finished_without_one(tmp_path: Path, marker: Marker) -> None:
+    """Earlier releases bumped only for Kubernetes. A new bump would record the cluster ID 0, and fail its check."""
+    marker = replace(marker, bump=None, database_bump=None)
+    staged = (f"openshift-backup-restore-{RECOVERY}-force.staged",)
+    aside = frozenset({f"{RECOVERY}-before-force"})
+    survivor = forced(emptied(0, STOPPED, fenced=True), marker, data_entries=staged, data_aside=aside)
+    run = decided(tmp_path, inventory(), survivor, emptied(1), emptied(2))
+    assert (run.current_diagnosis.acts, run.hosts(Role.BUMPED)) == (True, ())
+    assert run.current_diagnosis.bump.reason is Reason.EARLIER_RUN
+
+
 def test_bumped_survivor_is_not_bumped_again_and_old_data_is_stale(tmp_path: Path, marker: Marker) -> None:
     removed = tuple(m.id for m in members(1, 2) if marker.database_bump)
     bumped = data(0, ALONE, cluster=cluster_of(marker), revision=CLOCK + 500, removed=removed)
