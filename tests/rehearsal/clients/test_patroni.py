@@ -8,6 +8,7 @@ from pathlib import Path
 import pytest
 
 from lab import Lab, wait
+from lab.parallel import in_parallel
 from tests.rehearsal.conftest import Labs
 from tests.rehearsal.helpers.hazards import edited, empty, firewall, stop
 from tests.rehearsal.helpers.logins import BY_PASSWORD, EXPORTED, ROOT, enable_auth
@@ -135,11 +136,12 @@ def test_failsafe_primary_keeps_running(patroni: Patroni, tmp_path: Path, verdic
     leave_survivor_behind(patroni.lab)
     switch_over(patroni)
     [started] = patroni.sql("etcd-1", "select pg_postmaster_start_time()")
+    # If a clean shutdown of etcd interrupts the renewal of its lock, Patroni demotes the primary in spite of failsafe mode.
+    in_parallel(lambda host: patroni.lab.run(host, "systemctl kill -s KILL etcd; systemctl stop etcd"), LOST)
     empty(patroni.lab, patroni.nodes if arguments else LOST)
     done = assert_recovers(patroni, verdict, *arguments)
     assert done.summary["revision_bump"]
-    log = patroni.lab.run("etcd-1", "journalctl -u patroni | grep -v 'no action' | tail -n 200").stdout
-    assert (patroni.leader(), patroni.sql("etcd-1", "select pg_postmaster_start_time()")) == ("etcd-1", [started]), log
+    assert (patroni.leader(), patroni.sql("etcd-1", "select pg_postmaster_start_time()")) == ("etcd-1", [started])
     change_setting(patroni, patroni.nodes)  # Every node's watch works after the bump.
 
 
