@@ -101,10 +101,10 @@ class _Builder:
         for host in members.having("frozen"):
             self.lab.run(host, f"systemctl kill --signal STOP {host.layout.unit}")
         started = [host for host in members.without("off", "stopped", "frozen") if host not in untouched]
-        is_only_copy = members.having(*WITH_KEYS) == members.having("no-wal")
-        if situation.spec.past and members.having("lagging") and is_only_copy:
-            # A member without a WAL would rejoin the lagging one, whose snapshot would replace the last keys.
-            started = [host for host in started if host not in members.having("no-wal")]
+        without_wal = members.having("no-wal")
+        if situation.spec.past and members.having("lagging") and members.having(*WITH_KEYS) == without_wal:
+            # Only their databases have the last keys. If they started, the lagging member's snapshot would replace those.
+            started = [host for host in started if host not in without_wal]
         in_parallel(self._start_again, started)
         _settle(members, members.without("off", "stopped", "frozen", "blocked", *OUTSIDE), within=8)
         in_parallel(self._verify_not_serving, members.having(*NOT_SERVING))

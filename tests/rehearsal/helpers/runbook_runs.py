@@ -213,7 +213,7 @@ _HEADINGS = {"plan": "PLANNED", "preconditions": "READY", "checks": "PASSED"}
 
 
 def _without_domain(text: str) -> str:
-    """The short rows of a screen leave out the hosts' domain, and its details have it."""
+    """Remove the hosts' domain, which only some rows of a screen show."""
     return text.replace(f".{DOMAIN}", "")
 
 

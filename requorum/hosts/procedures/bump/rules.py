@@ -70,10 +70,10 @@ def _decide(run: Run) -> tuple[Bump | None, DatabaseBump | Restore | None]:
             return Bump(recorded.bump), recorded
         recorded = None
     is_lossless = recorded is None and _is_lossless(run, survivor, is_new_force=is_new_force)
-    # A survivor that an earlier run has forced is bumped only before it is verified, and never during a join.
     # A new bump records the cluster's ID, which is unknown while the data is being swapped for its forced copy.
-    can_begin = wanted is not False and not is_swapping(survivor)
-    if not is_new_force and not (survivor.needs_verification and (recorded or can_begin)):
+    can_begin_bump = wanted is not False and not is_swapping(survivor)
+    # A survivor that an earlier run has forced is bumped only before it is verified, and never during a join.
+    if not is_new_force and not (survivor.needs_verification and (recorded or can_begin_bump)):
         if is_lossless:
             return decide_bump(None, 0, is_lossless=True), None
         explanation = "The earlier run that forced the cluster made no bump, and writes may have been lost."

@@ -124,7 +124,7 @@ class Learner:
         if alarms:
             return f"The learner has an alarm: {', '.join(alarms)}."
         if status.revision < self._revision:
-            # A learner that has applied the test write's entry is not behind, and would never reach that revision.
+            # If the learner has already applied the test write, its lower revision means that it lacks other writes.
             self._index = self._index or survivor.status.raft_index
             self._has_other_data = status.applied_index >= self._index
             return f"The learner is at revision {status.revision}. The survivor is at {self._revision}."

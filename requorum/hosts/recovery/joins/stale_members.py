@@ -431,7 +431,7 @@ def compare_stale_member(cluster: Cluster, old: EtcdMember) -> str:
         reason = error.found if isinstance(error, UnexpectedOutputError) else str(error)
         if COMPACTED not in reason:
             return f"The removed member cannot be compared with {survivor.name}: {reason.rstrip('.')}. {set_aside}"
-        counts = None  # That is usual after a revision bump. The list of discarded keys uses the backups instead.
+        counts = None  # A revision bump compacts the history. A later step compares the backups instead.
     revisions = f"The removed member is at revision {revision}, the survivor at {current}."
     if counts is None:
         compacted = f"The survivor has compacted revision {min(revision, current)}, so this step compares no keys."
