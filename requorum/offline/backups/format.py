@@ -158,6 +158,8 @@ class Manifest:
     """What a rebuilt Kubernetes control plane needs besides this backup, as texts for the operator."""
     joined: tuple[str, ...] = ()
     """The other histories whose last backup this one continues, as a postponed comparison has shown."""
+    doubt: str = ""
+    """Why the snapshot may not have the data on which a majority of the voters agrees. It names no key."""
 
     @property
     def is_encrypted(self) -> bool:
