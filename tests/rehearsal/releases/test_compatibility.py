@@ -62,7 +62,7 @@ from tests.rehearsal.helpers.runbook_runs import (
     written,
 )
 from tests.rehearsal.helpers.torn_pages import tear_a_page
-from tests.releases import EIGHTH, FIFTH, FIRST, FOURTH, NINTH, SECOND, SEVENTH, TENTH, THIRD
+from tests.releases import EIGHTH, ELEVENTH, FIFTH, FIRST, FOURTH, NINTH, SECOND, SEVENTH, THIRD
 
 LOST = ["etcd-1", "etcd-2"]
 RESCUE = ("--rescue", "--accept-loss")
@@ -74,7 +74,7 @@ def release(commit: str, tmp_path: Path) -> Release:
     return Release(commit, tmp_path)
 
 
-@each_release(always=TENTH)
+@each_release(always=ELEVENTH)
 def test_a_recovery_that_the_release_began_is_resumed(lab3: Lab, release: Release) -> None:
     writes, options = broken(lab3, LOST, "destroyed", reboot_survivor=True), []
     if release.commit != FIRST:  # which had no plan.json
@@ -99,7 +99,7 @@ def test_a_recovery_that_the_release_began_is_aborted(lab3: Lab, release: Releas
     assert_undone(lab3, before, verdict="lost")
 
 
-@each_release(always=TENTH, since=SECOND)
+@each_release(always=ELEVENTH, since=SECOND)
 def test_a_signed_plan_of_the_release_is_verified_and_carried_out(lab3: Lab, release: Release, tmp_path: Path) -> None:
     key, signers = tmp_path / "key", tmp_path / "signers"
     subprocess.run(["ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", key], check=True)
