@@ -12,6 +12,7 @@ from dataclasses import dataclass, replace
 from enum import Enum
 
 from requorum.audit.journal.records import AssessedLoss, ForcedLog, LossExtent, LossPeriod, RunOutline
+from requorum.common.text import plural
 from requorum.common.wording import lines
 
 
@@ -76,6 +77,10 @@ class Loss:
     """How many keys `known` concerns. That may change while clients write."""
     lost_keys: int = 0
     """How many keys the writes of `has_lost_writes` concern, if that is known."""
+    v2: str = ""
+    """What is lost because the new cluster starts from a snapshot, which has no v2 data, in a sentence."""
+    v2_keys: int = 0
+    """How many v2 keys the restored backup has."""
     volatile: tuple[str, ...] = ()
     """The parts of the text that change while nothing more is lost, such as a time from a log or a live revision."""
 
@@ -102,6 +107,13 @@ class Loss:
             return replace(self, missing=missing, why_complete=missing.evidence)
         return replace(self, missing=missing)
 
+    def with_v2(self, sentence: str, count: int | None) -> Loss:
+        """Return this loss with that of the v2 data. `count` is the number of keys, if it is known."""
+        loss = replace(self, v2=sentence, v2_keys=count or 0)
+        if sentence and self.why_none:  # That reason speaks only for the v3 data.
+            return replace(loss, known=self.why_none, why_none="")
+        return loss
+
     def recall(self, earlier: Sequence[RunOutline]) -> Loss:
         """Return this loss with the answer of a recovery's earlier runs, whose evidence may be gone by now."""
         for run in reversed(earlier):
@@ -126,7 +138,7 @@ class Loss:
 
     def _as_complete(self) -> Loss | None:
         """Return this loss without its doubt about unread data; None unless `why_complete` removes that doubt."""
-        if not self.why_complete or self.earlier or self._loses_replaced_writes():
+        if not self.why_complete or self.earlier or self.v2 or self._loses_replaced_writes():
             return None
         return replace(
             self,
@@ -168,11 +180,14 @@ class Loss:
             forced=self._assess_forced(),
             expected_keys=self.lost_keys,
             period=self._find_period(),
+            v2_keys=self.v2_keys,
         )
 
     def _find_period(self) -> LossPeriod | None:
         """Return the period of the missing writes, unless another history loses writes, which may be of any time."""
         if self.missing is None or self.has_replaced_writes or self._may_lose_other_history():
+            return None
+        if self.v2:  # Keys of any age are lost.
             return None
         return self.missing.period
 
@@ -198,7 +213,8 @@ class Loss:
         return replace(self.forced, is_only_doubt=self._is_none_if_all_read())
 
     def _find_extent(self) -> LossExtent:
-        if self.extent != "since-snapshot" and (self.given_up or self.has_lost_writes or self.lost_keys):
+        is_certain = self.given_up or self.has_lost_writes or self.lost_keys or self.v2_keys
+        if self.extent != "since-snapshot" and is_certain:
             return "some"
         if not self.why_none and self.extent != "none":
             return self.extent
@@ -212,7 +228,7 @@ class Loss:
     @property
     def stable_lines(self) -> list[str]:
         """The text without its volatile parts, as a plan records it."""
-        text = replace(self, why_complete="").untimed
+        text = replace(self, why_complete="", v2="").untimed
         for part in (*self.volatile, *self.counts, *self.given_up):
             text = text.replace(f"\n{part}", "").replace(part, "")
         return text.splitlines()
@@ -253,7 +269,7 @@ class Loss:
         left_out = ", ".join(self.left_out)
         if left_out:
             text += f"\nAny write that is only in the other history on {left_out} is lost. It stays in the backups."
-        return text
+        return lines(text, self.v2) if self.v2 else text
 
     def _describe_kept_history(self, *, with_answer: bool) -> str:
         # `why_none` speaks only for the members that stay, so it does not apply if the replaced ones have more.
@@ -289,6 +305,14 @@ class Loss:
 
     def _loses_replaced_writes(self) -> bool:
         return self.has_replaced_writes or bool(self.given_up)
+
+
+def describe_v2_keys(count: int | None) -> str:
+    """Return what a restore loses of a backup with this many v2 keys; empty if it has none, or if that is unknown."""
+    if not count:
+        return ""
+    keys = plural(count, "v2 key", grouped=True)
+    return f"The backup's {keys} {'is' if count == 1 else 'are'} lost, because a snapshot contains only v3 data."
 
 
 NO_LOSS = Loss(why_none="The cluster has quorum.")

@@ -74,7 +74,8 @@ def assess_loss(report: Report, recovery: Recovery) -> StatedLoss | None:
         if total.extent == "some" and total.expected_keys:  # The run has ended before its lists, or has none.
             total = replace(total, has_unread_writes=True)
             headline = f"{plural(total.expected_keys, 'key', grouped=True)} or more"
-        return StatedLoss(label, headline, lines(learnt, *total.reasons, *total.forecasts), total, learnt=learnt)
+        detail = lines(learnt, *total.reasons, *total.forecasts)
+        return StatedLoss(label, _add_v2_keys(headline, total), detail, total, learnt=learnt)
 
     longest = max(counted, key=lambda record: (record.lost_keys, len(record.users) + len(record.roles)))
     lacks_data = any(not survey.record.reached or survey.record.data == "gone" for survey in report.hosts)
@@ -88,7 +89,13 @@ def assess_loss(report: Report, recovery: Recovery) -> StatedLoss | None:
     is_period_unsaid = period and not any(period.headline in reason for reason in total.reasons)
     timed = f"{period.headline}." if period and is_period_unsaid else ""
     detail = lines(learnt, describe_counts("The old data", longest), timed, *total.reasons)
-    return StatedLoss(label, headline, detail, total, longest, learnt)
+    return StatedLoss(label, _add_v2_keys(headline, total), detail, total, longest, learnt)
+
+
+def _add_v2_keys(headline: str, total: AssessedLoss) -> str:
+    if not total.v2_keys:
+        return headline
+    return f"{headline}, and {plural(total.v2_keys, 'v2 key', grouped=True)}"
 
 
 def _find_period(losses: Sequence[AssessedLoss]) -> LossPeriod | None:
@@ -202,6 +209,7 @@ def _add_up(losses: Sequence[AssessedLoss]) -> AssessedLoss:
         unread=unread,
         has_unread_writes=any(loss.has_unread_writes for loss in losses),
         expected_keys=max(loss.expected_keys for loss in losses),
+        v2_keys=max(loss.v2_keys for loss in losses),
     )
 
 

@@ -130,6 +130,7 @@ def _describe_loss(loss: StatedLoss) -> dict[str, object]:
         "period": period and {"since": period.since, "until": period.until or None, "evidence": period.evidence},
         "read": loss.total.read,
         "unread": loss.total.unread,
+        "v2_keys": loss.total.v2_keys,
         "counts": counted
         and {
             "missing_keys": counted.only_count,

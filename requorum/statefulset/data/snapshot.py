@@ -28,6 +28,7 @@ from requorum.offline.salvage.paths import PathProvider
 from requorum.offline.salvage.rebuild import clear_old_state, list_losses, rebuild
 from requorum.offline.salvage.sources import Replay, Sources, find_writer
 from requorum.remote import temp_directory
+from requorum.run.loss import describe_v2_keys
 from requorum.statefulset.data.copies import Copies
 from requorum.statefulset.data.patroni import remove_stale_keys
 from requorum.statefulset.facts.marker import Restored
@@ -68,6 +69,9 @@ class Ingredients:
         if names := self.copies.list_with_v2_data():
             loss = f"Any v2 keys and users of {', '.join(names)} are lost, because a rebuild restores only v3 data."
             forecast = replace(forecast.with_loss(loss), v2_loss=loss)
+        if self.given and self.given.v2_keys:  # As on hosts, the confirmation is enough for this loss.
+            losses = (*forecast.losses, describe_v2_keys(self.given.v2_keys))
+            forecast = replace(forecast, losses=losses, v2_keys=self.given.v2_keys)
         is_requested = self.given or self._target
         if is_serving and is_requested and self.volumes:
             return forecast.with_loss(_STILL_SERVING)

@@ -32,7 +32,12 @@ def describe_rebuild_loss(forecast: Forecast, request: str, discarded: Sequence[
     if not losses:
         return _ALL_IN_VOLUMES
     is_restore = request.startswith(PLAIN_RESTORE)
-    return Loss(lines(*losses), uninspected=tuple(unread), extent="since-snapshot" if is_restore else "unknown")
+    return Loss(
+        lines(*losses),
+        uninspected=tuple(unread),
+        extent="since-snapshot" if is_restore else "unknown",
+        v2_keys=forecast.v2_keys,
+    )
 
 
 def describe_loss(survey: Survey, work: Work, inspector: Inspector) -> Loss:
@@ -64,6 +69,7 @@ def describe_loss(survey: Survey, work: Work, inspector: Inspector) -> Loss:
         why_complete=why_complete,
         uninspected=tuple(dict.fromkeys([*unread, *work.unread, *recorded.unread])),
         extent="unknown" if recorded.extent == "none" else recorded.extent,
+        v2_keys=recorded.v2_keys,
     )
 
 

@@ -46,7 +46,9 @@ class Forecast:
     has_credentials: bool = False
     """The inventory or the pods have a login for etcd."""
     v2_loss: str = ""
-    """The sentence among `losses` about v2 data, if there is one."""
+    """The sentence among `losses` about the volumes' v2 data, if there is one."""
+    v2_keys: int = 0
+    """How many v2 keys the given backup has. `losses` says that they are lost."""
 
     def with_loss(self, sentence: str) -> Forecast:
         """Return the forecast with one more loss, to which the operator has to consent."""

@@ -23,7 +23,7 @@ from requorum.audit.journal.file import Journal
 from requorum.audit.journal.records import VerdictGiven
 from requorum.common.times import whole_seconds
 from tests.rehearsal.helpers.runbook_runs import HANGS, PROJECT, Done, environment, for_saboteur, run
-from tests.releases import FIRST, NINTH, RELEASES, TENTH, check_out
+from tests.releases import ELEVENTH, FIRST, NINTH, RELEASES, TENTH, check_out
 
 
 class Release:
@@ -113,9 +113,9 @@ def assert_fully_readable(folder: Path, release: Release, status: Status) -> Non
     # A reader renders only what is missing, and under a seal only what comes out with the sealed hash.
     derived = shutil.ignore_patterns("allure-results", "report.html", "summary.json", "seal.json*")
     summaries = []
-    # The preview has no `requorum report`.
-    readers = {release.checkout: ["requorum.audit"], PROJECT: ["requorum", "report"]}
-    for reader, command in readers.items():
+    for reader in (release.checkout, PROJECT):
+        # The preview has no `requorum report`, and 0.10.0 has dropped the module that it replaced.
+        command = ["requorum.audit"] if (reader / "requorum/audit/__main__.py").exists() else ["requorum", "report"]
         with tempfile.TemporaryDirectory() as directory:
             copy = shutil.copytree(folder, Path(directory, folder.name), ignore=derived)
             python_in(reader, "-m", *command, copy)
@@ -129,6 +129,8 @@ def assert_fully_readable(folder: Path, release: Release, status: Status) -> Non
         backups["detail"] = re.sub(old_places, "on the control node", backups["detail"])
     if now["loss"] and RELEASES.index(release.commit) < RELEASES.index(TENTH):  # These have recorded no period.
         assert now["loss"].pop("period") is None
+    if now["loss"] and RELEASES.index(release.commit) <= RELEASES.index(ELEVENTH):  # These have counted no v2 keys.
+        assert now["loss"].pop("v2_keys") == 0
     if RELEASES.index(release.commit) < RELEASES.index(NINTH):
         _correct_account(then, folder)
         _correct_lower_bound(then, now)

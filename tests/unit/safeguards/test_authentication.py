@@ -57,7 +57,7 @@ def test_the_result_repeats_the_losses_of_the_plan(tmp_path: Path) -> None:
     assert AUTH_OFF in flatten(confirmation_text(run))
     results = dict(RestoreProcedure(run).results())
     assert results["warning"] == AUTH_OFF
-    assert results["v2 data"].startswith("The backup's 3 v2 keys could NOT be restored.")
+    assert results["v2 data"].startswith("The backup's 3 v2 keys are lost")
     [record] = RestoreProcedure(run).records()
     assert {results["warning"], results["v2 data"]} <= set(record.notes)
 

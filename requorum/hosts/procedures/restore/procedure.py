@@ -265,7 +265,6 @@ class RestoreProcedure(Procedure):
         if restore and run.current_diagnosis.verdict is Verdict.RESTORE:
             yield from self._describe_origin(restore)
             yield "Data loss", run.current_diagnosis.loss
-            yield "v2 data", _v2_loss(run, "will be") or "The backup has no v2 keys."
             yield from (("Warning", text) for text in self._describe_open_access())
             yield from _cluster_items(run, restore)
             yield from consequences.second_cluster(run)
@@ -306,7 +305,10 @@ class RestoreProcedure(Procedure):
         """Return what the restore loses besides v3 writes, by its label in the result."""
         if self._restore is None:
             return {}
-        losses = {"v2 data": _v2_loss(self.run, "are"), "warning": lines(*self._describe_open_access())}
+        losses = {
+            "v2 data": self.run.current_diagnosis.possible_loss.v2,
+            "warning": lines(*self._describe_open_access()),
+        }
         return {label: text for label, text in losses.items() if text}
 
     def results(self) -> Iterator[Item]:
@@ -364,19 +366,6 @@ def _replay_fields(replayed: Replayed | None) -> dict[str, Any]:
 
 def describe_contents(snapshot: Snapshot) -> str:
     return f"Revision {snapshot.revision}, {plural(snapshot.key_count, 'key', grouped=True)}"
-
-
-def _v2_loss(run: Run, verb: str) -> str:
-    """Return which v2 data "will be" or "are" lost; empty if there is none. A snapshot never contains any."""
-    lost = "A snapshot contains only v3 data."
-    snapshot = run.current_diagnosis.snapshot
-    saved = snapshot.v2_keys if snapshot else None
-    if saved:
-        not_restored = "will NOT be restored" if verb == "will be" else "could NOT be restored"
-        return f"The backup's {plural(saved, 'v2 key', grouped=True)} {not_restored}. {lost}"
-    if run.inventory.nodes:
-        return f"Flannel's network configuration and leases {verb} LOST if they are in the v2 store. {lost}"
-    return "" if saved == 0 else f"Any v2 keys {verb} lost. {lost}"
 
 
 def _cluster_items(run: Run, restore: Restore) -> Iterator[tuple[str, str]]:

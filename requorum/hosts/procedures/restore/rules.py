@@ -39,7 +39,7 @@ from requorum.hosts.facts.marker import RESTORED_PATH
 from requorum.hosts.facts.member_process import process_with_detached_files
 from requorum.hosts.facts.without_member import describe_lost
 from requorum.inventory import Inventory
-from requorum.run.loss import Loss
+from requorum.run.loss import Loss, describe_v2_keys
 from requorum.run.unknown import UnreachableHost
 from requorum.run.verdict import Verdict
 
@@ -126,7 +126,7 @@ def _resume(hosts: Hosts, cluster: RestoredCluster, snapshot: Snapshot) -> HostD
     diagnosis = _roles(hosts, restore, members, marker.survivor if marker.survivor in members else members[0], proof)
     if cluster.has_started:  # Its members must not be fenced again.
         others = tuple(name for name in diagnosis.others if name not in members)
-        return replace(diagnosis, others=others, possible_loss=_usual_loss(snapshot))
+        return replace(diagnosis, others=others, possible_loss=_usual_loss(hosts, snapshot))
     # The old cluster may have continued, or a host may have come back, since the first run.
     with_old_data = [facts for facts in hosts.reached if facts.cluster_id != restore.cluster_id]
     return _weigh_losses(diagnosis, hosts, with_old_data, snapshot)
@@ -197,7 +197,7 @@ def _weigh_losses(
     in_replay = snapshot.replayed.losses if snapshot.replayed else ()
     is_accepted = inventory.consent.allows(LossKind.REBUILD)
     if not losses and (not in_replay or is_accepted):
-        return replace(roles, possible_loss=_usual_loss(snapshot))
+        return replace(roles, possible_loss=_usual_loss(hosts, snapshot))
     if is_accepted:
         # The loss has no revisions: it is compared with what the operator confirmed, and clients may still be writing.
         names = ", ".join(name for name, texts in losses_by_host.items() if texts)
@@ -206,12 +206,10 @@ def _weigh_losses(
             "The present data is moved aside."
         )
         later = lines(*in_replay) or f"Any write after revision {snapshot.revision} is lost."
-        loss = lines(later if snapshot.replayed else _SINCE_SNAPSHOT, accepted)
-        return replace(
-            roles,
-            proof=(*roles.proof, *losses),
-            possible_loss=Loss(loss, extent="unknown" if snapshot.replayed else "since-snapshot"),
-        )
+        known = lines(later if snapshot.replayed else _SINCE_SNAPSHOT, accepted)
+        loss = Loss(known, extent="unknown" if snapshot.replayed else "since-snapshot")
+        loss = loss.with_v2(_describe_v2_loss(hosts, snapshot), snapshot.v2_keys)
+        return replace(roles, proof=(*roles.proof, *losses), possible_loss=loss)
     if snapshot.replayed:
         return refusal(_replay_loss_problem(snapshot, [*in_replay, *losses]), proof=roles.proof)
     is_healthy = any(facts.api.is_healthy and losses_by_host[facts.name] for facts in holders)
@@ -231,13 +229,29 @@ def _weigh_losses(
     return refusal(problem, proof=roles.proof)
 
 
-def _usual_loss(snapshot: Snapshot) -> Loss:
+def _usual_loss(hosts: Hosts, snapshot: Snapshot) -> Loss:
     """Return the loss if no host has data beyond the snapshot."""
     if snapshot.replayed is None:
-        return Loss(_SINCE_SNAPSHOT, extent="since-snapshot")
-    if snapshot.replayed.losses:
-        return Loss(lines(*snapshot.replayed.losses))
-    return Loss(why_none="The result has every write that the members' files record.", is_salvaged=True)
+        loss = Loss(_SINCE_SNAPSHOT, extent="since-snapshot")
+    elif snapshot.replayed.losses:
+        loss = Loss(lines(*snapshot.replayed.losses))
+    else:
+        loss = Loss(why_none="The result has every write that the members' files record.", is_salvaged=True)
+    return loss.with_v2(_describe_v2_loss(hosts, snapshot), snapshot.v2_keys)
+
+
+def _describe_v2_loss(hosts: Hosts, snapshot: Snapshot) -> str:
+    """Return which v2 data is lost; empty if there is known to be none."""
+    if snapshot.v2_keys:
+        return describe_v2_keys(snapshot.v2_keys)
+    reason = "because a snapshot contains only v3 data"
+    if hosts.inventory.nodes:
+        return f"Flannel's network configuration and leases are lost if they are in the v2 store, {reason}."
+    # A replay is made from the members' files, so the survey has seen any v2 data that they have.
+    may_be_in_source = snapshot.v2_keys is None and not snapshot.replayed
+    if may_be_in_source or any(facts.has_v2_data for facts in hosts.reached):
+        return f"Any v2 keys are lost, {reason}."
+    return ""
 
 
 def _replay_loss_problem(snapshot: Snapshot, losses: Sequence[str]) -> Problem:

@@ -46,9 +46,8 @@ def test_the_confirmation_describes_the_snapshot_and_the_new_cluster(tmp_path: P
     [
         ({"has_checksum": False}, "Warning: The file has no checksum"),
         ({"key_count": 0}, "Warning: The snapshot contains no keys"),
-        ({"v2_keys": 3}, "3 v2 keys will NOT be restored"),
-        ({"v2_keys": 0}, "The backup has no v2 keys"),
-        ({"v2_keys": None}, "Any v2 keys will be lost"),
+        ({"v2_keys": 3}, "3 v2 keys are lost"),
+        ({"v2_keys": None}, "Any v2 keys are lost"),
         ({"taken_at": None}, "Taken: at an unknown time"),
         ({"taken_at": None, "modified_at": 1e9}, "Taken: at an unknown time. The file is dated 2001"),
         ({"taken_at": 2.0**33}, "in the future"),

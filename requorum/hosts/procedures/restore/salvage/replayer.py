@@ -104,6 +104,7 @@ class Replayer:
             label=predicted.label,
             notes=("etcd has replayed the WAL to this revision in a sandbox.", *predicted.notes),
             replayed=predicted.replayed,
+            v2_keys=predicted.v2_keys,
             has_later_auth=predicted.has_later_auth,
             highest_revision=predicted.highest_revision,
         )
