@@ -12,6 +12,7 @@ from requorum.cli import fleet
 from requorum.cli.cluster import FAILED, REFUSED, count_of, destination_argument, warn
 from requorum.cli.json_output import Document, add_option
 from requorum.cli.parser import INTERRUPTED, USAGE_ERROR, Parser, path_argument
+from requorum.common import invocation
 from requorum.common.parsing.location import S3Url
 
 if TYPE_CHECKING:
@@ -192,7 +193,7 @@ def _show(outcome: Outcome) -> None:
         *([f"encrypted to {plural(len(manifest.recipients), 'recipient')}"] if manifest.is_encrypted else []),
     ]
     print(f"{'SAVED':{LABEL_WIDTH}}{outcome.backup.location}")
-    print(labelled("verified", f"{', '.join(contents)}."))
+    print(labelled("in doubt" if manifest.doubt else "verified", f"{', '.join(contents)}."))
     for need in manifest.needs:
         print(labelled("needs", need))
     if outcome.pruned.removed:
@@ -209,6 +210,8 @@ def _show(outcome: Outcome) -> None:
         warn("next", problem.remedy)
     if outcome.failures:
         warn("FAILED", *outcome.failures)
+    if manifest.doubt:
+        warn("next", f"To find the cause, run:\n  {invocation.command('checks')}")
 
 
 def _give_up(document: Document, code: int, reasons: list[str], remedies: list[str]) -> int:

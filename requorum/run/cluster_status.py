@@ -60,8 +60,15 @@ def list_expiries(certificates: Certificates, now: float, clients: Collection[by
 
 
 def _backup_time(inventory: Inventory) -> int | None:
+    """Return the time of the newest backup that has no doubt, and whose date can be true."""
     try:
-        backups = open_backups(backups_location(inventory.backup.to), inventory.cluster, quick=True).backups(limit=1)
+        store = open_backups(backups_location(inventory.backup.to), inventory.cluster, quick=True)
+        backups = store.backups(limit=1)
+        if backups and backups[-1].manifest.doubt:
+            backups = store.backups()
     except OSError:
         return None
-    return int(backups[0].manifest.taken_at.timestamp()) if backups else None
+    for backup in backups:
+        if not backup.is_in_future and not backup.manifest.doubt:
+            return int(backup.manifest.taken_at.timestamp())
+    return None

@@ -90,7 +90,9 @@ def test_monthly_backups_outlast_their_successors(s3_url: S3Url, monkeypatch: py
     assert back_up_on(3, 1) == ["03-01", "02-02"]
 
 
-def test_keep_and_the_check_page_and_read_only_manifests(s3_url: S3Url, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_keep_and_the_check_page_and_the_check_reads_only_manifests(
+    s3_url: S3Url, monkeypatch: pytest.MonkeyPatch
+) -> None:
     pages, read, opened = S3Client.pages, s3.S3Folder.open, set()
     monkeypatch.setattr(S3Client, "pages", lambda *a, **k: pages(*a, **k, PaginationConfig={"PageSize": 2}))
     monkeypatch.setattr(s3.S3Folder, "open", lambda self, name: opened.add(name) or read(self, name))
@@ -99,6 +101,7 @@ def test_keep_and_the_check_page_and_read_only_manifests(s3_url: S3Url, monkeypa
     oldest, old, new = (save(s3_url) for _ in range(3))
     assert prune(open_backups(s3_url, "prod"), new, Retention(2)).removed == [oldest.location]
     assert owners(s3_url) == {old.location, new.location, foreign}
+    opened.clear()
     assert codes(inventory(to=s3_url)) == []
     client.call("put_object", new.location / SNAPSHOT, Body=b"truncated")
     assert codes(inventory(to=s3_url)) == ["backup-unusable"]
@@ -176,6 +179,14 @@ def test_an_unreadable_manifest_stops_no_backup(
     newest = open_backups(s3_url, "prod").backups()[0]
     assert owners(s3_url) == {*(s3_url / name for name in kept), newest.location}
     assert newest.manifest.uncompared == (tuple(kept) if count == 1 else ())
+
+
+def test_a_backup_with_other_content_of_the_same_size_does_not_count(s3_url: S3Url) -> None:
+    oldest, intact, changed, new = (save(s3_url) for _ in range(4))
+    S3Client(s3_url).call("put_object", changed.location / SNAPSHOT, Body=b"?" * changed.manifest.files[SNAPSHOT].size)
+    store = open_backups(s3_url, "prod")
+    assert prune(store, new, Retention(2)).removed == [oldest.location]
+    assert store.backups() == [new, changed, intact]
 
 
 def test_only_damage_is_reported_as_damage(s3_url: S3Url, monkeypatch: pytest.MonkeyPatch, tmp_path) -> None:

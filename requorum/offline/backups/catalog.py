@@ -1,12 +1,14 @@
 """Open the backups at a location, and remove old ones.
 
 Invariant: a backup is removed only on evidence that a kept one continues its history. Whatever is then only in the old
-backup, clients have changed or deleted.
+backup, clients have changed or deleted. A kept backup counts only if it records no doubt, and its files have just been
+found to have their hashes.
 """
 
 import shlex
-from collections.abc import Callable
+from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, field
+from datetime import datetime
 from pathlib import Path
 
 from requorum.common import invocation
@@ -16,7 +18,7 @@ from requorum.offline.backups import format as backup_dir
 from requorum.offline.backups.comparison import Comparison
 from requorum.offline.backups.format import Backup, Folder, LocalFolder, Manifest
 from requorum.offline.backups.retention import Retention
-from requorum.offline.backups.stores.base import Store, StoreError
+from requorum.offline.backups.stores.base import Store
 from requorum.offline.backups.stores.directory import DirectoryStore
 from requorum.offline.backups.stores.s3 import S3Folder, S3Store
 from requorum.offline.backups.stores.s3_client import NORMAL, QUICK, S3Client
@@ -59,13 +61,15 @@ class Pruned:
     """Why each of the others stays."""
     with_lost_data: list[Location] = field(default_factory=list)
     """The backups with data that the cluster lacks, or may lack."""
+    fault_of_new: str = ""
+    """Why the new backup could not be verified in the store. Nothing is removed then."""
 
 
 def prune(
     store: Store,
     new: Backup,
     keep: Retention,
-    unread: dict[str, StoreError] | None = None,
+    unread: dict[str, OSError] | None = None,
     compare: Callable[[Backup], Comparison] | None = None,
 ) -> Pruned:
     """Remove the backups before `new` that no rule of `keep` selects. Raises OSError.
@@ -78,12 +82,7 @@ def prune(
     older = [backup for backup in listed if max(unread, default="") < backup.location.name < new.location.name]
     own_ids = {new.manifest.cluster_id, *new.manifest.predecessors}
     kept, pruned = [new], Pruned()
-    checked = {new.location: True}
-
-    def is_intact(backup: Backup) -> bool:
-        if backup.location not in checked:  # this reads the whole backup
-            checked[backup.location] = not backup.damage()
-        return checked[backup.location]
+    verdicts = _Verdicts()
 
     def find_doubt(backup: Backup) -> str:
         """An earlier comparison stands, because the signs of another history fade with time."""
@@ -103,15 +102,14 @@ def prune(
             pruned.with_lost_data.append(backup.location)
 
     own = [backup for backup in older if backup.manifest.cluster_id in own_ids]
-    is_complete_by_name = _select(keep, new, own)
     for backup in own:
-        if backup.name in is_complete_by_name:
-            kept += [backup] if is_complete_by_name[backup.name] else []
+        if _is_wanted(backup, keep, new, own, verdicts):
+            kept.append(backup)
             continue
-        is_superseded = _is_superseded(backup, [*kept, *protected], is_intact)
+        is_superseded = _is_superseded(backup, [*kept, *protected], verdicts.is_verified)
         if not is_superseded and _is_before_recovery(backup, new):
             pruned.before_restore.append(backup.location)
-        elif reason := _reason_to_keep(backup, new, kept):
+        elif reason := _reason_to_keep(backup, new, kept, verdicts.is_verified):
             pruned.warnings.append(f"{backup.location.name} was not removed: {reason}. {_MOVE_IT}")
         elif not is_superseded and (doubt := find_doubt(backup)):
             pruned.warnings.append(_describe_doubt(backup, new, doubt))
@@ -120,6 +118,10 @@ def prune(
             pruned.removed.append(backup.location)
             continue
         kept.append(backup)
+    pruned.fault_of_new = verdicts.known_fault(new)
+    for backup in (*older, *protected):
+        if backup.location not in pruned.removed and (fault := verdicts.known_fault(backup)):
+            pruned.warnings.append(f"{backup.name} does not count as a kept backup. {fault}")
     wanted = keep.select(backup.manifest.taken_at for backup in (new, *older))
     pruned.warnings += [
         f"{backup.location.name} was not removed: it is of cluster {backup.manifest.cluster_id}, and nothing shows that "
@@ -130,22 +132,48 @@ def prune(
     return pruned
 
 
-def _select(keep: Retention, new: Backup, older: list[Backup]) -> dict[str, bool]:
-    """Return the names of the older backups that the rules keep, each with whether its files are complete.
+class _Verdicts:
+    """Verifies each backup at most once, because that reads all of it."""
 
-    An incomplete backup stays but does not count, so the next one is kept too.
+    def __init__(self) -> None:
+        self._faults: dict[str, str] = {}
+
+    def is_verified(self, backup: Backup) -> bool:
+        if backup.name not in self._faults:
+            self._faults[backup.name] = backup.manifest.describe_doubt() or " ".join(backup.damage())
+        return not self._faults[backup.name]
+
+    def has_passed(self, backup: Backup) -> bool:
+        return self._faults.get(backup.name) == ""
+
+    def known_fault(self, backup: Backup) -> str:
+        """Return what is wrong with a backup, without reading it; empty if nothing is known to be."""
+        return self._faults.get(backup.name) or backup.manifest.describe_doubt()
+
+
+def _is_wanted(old: Backup, keep: Retention, new: Backup, older: Sequence[Backup], verdicts: _Verdicts) -> bool:
+    """Return whether a rule keeps a backup, when only verified ones can take its place. `older` has the newest first.
+
+    Only the backups on which the answer depends are read.
     """
-    is_complete: dict[str, bool] = {}
-    while True:
-        counted = [backup for backup in older if is_complete.get(backup.name, True)]
-        wanted = keep.select(backup.manifest.taken_at for backup in (new, *counted))
-        unchecked = [
-            backup for backup in counted if backup.manifest.taken_at in wanted and backup.name not in is_complete
-        ]
-        if not unchecked:
-            return is_complete
-        for backup in unchecked:
-            is_complete[backup.name] = not backup.damage(hashes=False)
+
+    def select(others: Iterable[Backup]) -> set[datetime]:
+        return keep.select(backup.manifest.taken_at for backup in (old, *others))
+
+    while not verdicts.known_fault(new):
+        others = [backup for backup in (new, *older) if backup is not old and not verdicts.known_fault(backup)]
+        wanted = select(others)
+        if old.manifest.taken_at in wanted:
+            return True
+        needed = [backup for backup in others if backup.manifest.taken_at in wanted]
+        for backup in needed[::-1]:
+            rest = [other for other in needed if other is not backup]
+            if not verdicts.has_passed(backup) and old.manifest.taken_at not in select(rest):
+                needed = rest
+        # Every removal depends on the new backup, which has the cluster's present data.
+        if all(map(verdicts.is_verified, (new, *needed))):
+            return False
+    return True
 
 
 def _is_before_recovery(old: Backup, new: Backup) -> bool:
@@ -157,14 +185,14 @@ def _is_before_recovery(old: Backup, new: Backup) -> bool:
     return own.cluster_id in new.manifest.predecessors
 
 
-def _is_superseded(old: Backup, kept: list[Backup], is_intact: Callable[[Backup], bool]) -> bool:
-    """Return whether a later backup of the same history is kept, and is complete and undamaged."""
+def _is_superseded(old: Backup, kept: list[Backup], is_verified: Callable[[Backup], bool]) -> bool:
+    """Return whether a later backup of the same history is kept, and is complete and verified."""
     for backup in kept:
         later = backup.manifest
         histories = (later.history, *later.joined)
         is_same_history = later.cluster_id == old.manifest.cluster_id and old.manifest.history in histories
         is_later = backup.name > old.name and later.revision >= old.manifest.revision
-        if is_same_history and is_later and old.name not in later.lacks and not later.v2_error and is_intact(backup):
+        if is_same_history and is_later and old.name not in later.lacks and not later.v2_error and is_verified(backup):
             return True
     return False
 
@@ -180,7 +208,7 @@ def _describe_doubt(old: Backup, new: Backup, doubt: str) -> str:
     )
 
 
-def _reason_to_keep(old: Backup, new: Backup, kept: list[Backup]) -> str:
+def _reason_to_keep(old: Backup, new: Backup, kept: list[Backup], is_verified: Callable[[Backup], bool]) -> str:
     """Return what an old backup has that the kept ones may lack; empty if nothing.
 
     Hosts that lost their data may bootstrap an empty cluster with the same ID. Its backups must not displace the real ones.
@@ -189,9 +217,10 @@ def _reason_to_keep(old: Backup, new: Backup, kept: list[Backup]) -> str:
         return f"its revision {old.manifest.revision} is higher than the cluster's"
     if _has_later_users(old.manifest, new.manifest):
         return "it has changes of users or roles that the cluster lacks"
-    saved = {name for backup in kept for name in backup.manifest.contents}
     for host in new.manifest.missing:
-        if backup_dir.config_archive(host) in old.manifest.contents.keys() - saved:
+        archive = backup_dir.config_archive(host)
+        copies = (backup for backup in kept if archive in backup.manifest.contents)
+        if archive in old.manifest.contents and not any(map(is_verified, copies)):
             return f"it has the last saved configuration of {host}"
     if added := sorted(set(old.folder.names()) - {GITIGNORE, MANIFEST, *old.manifest.files}):
         return f"Requorum did not write {added[0]} in it"

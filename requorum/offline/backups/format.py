@@ -13,9 +13,9 @@ A backup in S3 has the same layout. In an encrypted backup, every name except th
 import errno
 import json
 import re
-from collections.abc import Mapping
+from collections.abc import Callable, Iterable, Mapping
 from dataclasses import asdict, dataclass, field
-from datetime import UTC, datetime
+from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from typing import IO, Protocol
 
@@ -30,11 +30,15 @@ FORMAT = 1
 """Raised only if an older reader would misread the backup. Readers ignore unknown keys."""
 ENCRYPTED_FORMAT = 2
 """A reader of format 1 neither restores nor removes such a backup."""
+DOUBTED_FORMAT = 3
+"""Encrypted or not. A reader of format 2 would ignore the doubt, pass the backup, and remove others in favor of it."""
 V2_ARCHIVE = "v2.tar.gz"
 JOURNAL = "journal.jsonl"
 DEFAULT_DIRECTORY = Path("backups")
 PARTIAL = ".part"
 MAX_MANIFEST_BYTES = 1 << 20
+CLOCK_SLACK = timedelta(minutes=5)
+"""How far a backup's time may be in the future, since another machine may have written it."""
 _TIME = "%Y-%m-%dT%H:%M:%SZ"
 
 
@@ -189,11 +193,20 @@ class Manifest:
         """Whether the cluster had v2 data, which the snapshot does not contain."""
         return V2_ARCHIVE in self.contents
 
+    @property
+    def format(self) -> int:
+        """The lowest format whose readers understand this backup."""
+        if self.doubt:
+            return DOUBTED_FORMAT
+        return ENCRYPTED_FORMAT if self.is_encrypted else FORMAT
+
+    def describe_doubt(self) -> str:
+        """Return the sentences that report `doubt`; empty if there is none."""
+        return self.doubt and f"The data in this backup is not verified, and may be wrong. {self.doubt}"
+
     def text(self) -> str:
-        fields = {"kind": KIND, "format": FORMAT, **asdict(self), "taken_at": self.taken_at.strftime(_TIME)}
-        if self.is_encrypted:
-            fields["format"] = ENCRYPTED_FORMAT
-        else:
+        fields = {"kind": KIND, "format": self.format, **asdict(self), "taken_at": self.taken_at.strftime(_TIME)}
+        if not self.is_encrypted:
             del fields["recipients"], fields["plain"]
         if not self.consistent_index:
             del fields["consistent_index"], fields["member_ids"]
@@ -262,6 +275,10 @@ class Backup:
         """The snapshot file of a local, unencrypted backup."""
         return self.directory / SNAPSHOT
 
+    @property
+    def is_in_future(self) -> bool:
+        return is_dated_in_future(self.name)
+
     def has_whole_snapshot(self) -> bool:
         """Return whether the snapshot has the manifest's size. Raises OSError."""
         return not self.damage(self.manifest.stored_name(SNAPSHOT), hashes=False, raises=True)
@@ -298,6 +315,12 @@ def is_backup_name(name: str, cluster: str) -> bool:
     return bool(re.fullmatch(rf"{re.escape(cluster)}-\d{{8}}T\d{{6}}Z", name))
 
 
+def is_dated_in_future(name: str) -> bool:
+    """Return whether the name of a backup has a time that has not come yet, so that its real age is unknown."""
+    cluster = name.rpartition("-")[0]
+    return name > directory_name(cluster, datetime.now(UTC) + CLOCK_SLACK)
+
+
 def config_archive(host: str) -> str:
     return f"{host}-config.tar.gz"
 
@@ -308,9 +331,9 @@ def parse_manifest(text: str) -> Manifest:
         fields = json.loads(text)
         if not isinstance(fields, dict) or fields.get("kind") != KIND:
             raise BackupError("was not written by `requorum backup`")
-        if fields["format"] not in (FORMAT, ENCRYPTED_FORMAT):
+        if fields["format"] not in (FORMAT, ENCRYPTED_FORMAT, DOUBTED_FORMAT):
             raise BackupError(
-                f"has format {fields['format']}, but this version of Requorum reads formats up to {ENCRYPTED_FORMAT}"
+                f"has format {fields['format']}, but this version of Requorum reads formats up to {DOUBTED_FORMAT}"
             )
         if absent := {"missing", "v2_keys", "v2_error"} - fields.keys():  # their defaults would mean a complete backup
             raise KeyError(min(absent))
@@ -318,8 +341,8 @@ def parse_manifest(text: str) -> Manifest:
         manifest = decode(Manifest, {**fields, "taken_at": taken_at})
         if SNAPSHOT not in manifest.contents or any("/" in name or "\0" in name for name in manifest.files):
             raise ValueError(f"expected {SNAPSHOT} and other plain file names, found {sorted(manifest.files)}")
-        if manifest.is_encrypted != (fields["format"] == ENCRYPTED_FORMAT):
-            raise ValueError(f"`recipients` does not agree with format {fields['format']}")
+        if manifest.format != fields["format"]:
+            raise ValueError(f"`recipients` or `doubt` does not agree with format {fields['format']}")
         if set(map(manifest.stored_name, manifest.contents)) != set(manifest.files):
             raise ValueError("`files` and `plain` do not list the same files")
         if not all(re.fullmatch("[0-9a-f]{1,16}", member_id) for member_id in manifest.member_ids):
@@ -353,22 +376,76 @@ def read_backup(place: Path | Folder) -> Backup:
         raise type(error)(f"{path} {error}.") from None
 
 
-def list_backups(parent: Path, cluster: str) -> list[Backup]:
-    """Return a cluster's backups in a directory, newest first.
+def read_listed(folder: Folder) -> Backup | None:
+    """Return the backup in a folder that has the name of one; None if it has no manifest, or was renamed.
 
-    Symlinks, and directories that were renamed or have no readable manifest, are left out.
-    Raises OSError if `parent` exists but cannot be listed.
+    Raises OSError if it has a manifest that cannot be read or understood.
     """
     try:
-        candidates = [path for path in parent.iterdir() if is_backup_name(path.name, cluster) and not path.is_symlink()]
+        backup = read_backup(folder)
+    except BackupError as error:
+        cause = error.__cause__
+        path = str(folder.location / MANIFEST)
+        if not isinstance(cause, OSError):
+            reason = str(error).removeprefix(path).removesuffix(".")
+            raise OSError(errno.EBADMSG, f"it{reason}", path) from None
+        if cause.errno in (errno.ENOENT, errno.ENOTDIR):
+            return None
+        # S3 may deny access to an object that does not exist, such as the manifest of an unfinished backup.
+        if cause.errno == errno.EACCES and _lacks_manifest(folder):
+            return None
+        cause.filename = cause.filename or path
+        raise cause from None
+    return backup if directory_name(backup.manifest.cluster, backup.manifest.taken_at) == backup.name else None
+
+
+def _lacks_manifest(folder: Folder) -> bool:
+    try:
+        return MANIFEST not in folder.names()
+    except OSError:
+        return False
+
+
+def read_newest(
+    folders: Iterable[Folder],
+    limit: int | None,
+    unread: dict[str, OSError] | None,
+    map_reads: Callable[[Callable[[Folder], Backup | None], list[Folder]], Iterable[Backup | None]] = map,
+) -> list[Backup]:
+    """Return what `Store.backups` does, given the folders that have the names of a cluster's backups."""
+    errors: dict[str, OSError] = {}
+
+    def read(folder: Folder) -> Backup | None:
+        try:
+            return read_listed(folder)
+        except OSError as error:
+            errors[folder.location.name] = error
+            return None
+
+    remaining = sorted(folders, key=lambda folder: folder.location.name, reverse=True)
+    backups: list[Backup] = []
+    counted: list[str] = []
+    while remaining and len(counted) != limit:
+        count = len(remaining) if limit is None else limit - len(counted)
+        backups += filter(None, map_reads(read, remaining[:count]))
+        del remaining[:count]
+        counted = [backup.name for backup in backups if not backup.is_in_future]
+    if unread is not None:
+        unread.update(errors)
+    elif errors and max(errors) > max(counted, default=""):
+        raise errors[max(errors)]
+    return backups
+
+
+def list_backups(
+    parent: Path, cluster: str, limit: int | None = None, unread: dict[str, OSError] | None = None
+) -> list[Backup]:
+    """Return a cluster's backups in a directory, as `Store.backups` does. Symlinks are left out.
+
+    Raises OSError also if `parent` exists but cannot be listed.
+    """
+    try:
+        paths = [path for path in parent.iterdir() if is_backup_name(path.name, cluster) and not path.is_symlink()]
     except FileNotFoundError:
         return []
-    backups = []
-    for path in sorted(candidates, reverse=True):
-        try:
-            backup = read_backup(path)
-        except BackupError:
-            continue
-        if directory_name(backup.manifest.cluster, backup.manifest.taken_at) == path.name:
-            backups.append(backup)
-    return backups
+    return read_newest(map(LocalFolder, paths), limit, unread)

@@ -17,7 +17,6 @@ from requorum.offline.backups.landmarks import read_landmarks
 from requorum.offline.backups.last_writes import read_last_writes
 from requorum.offline.backups.retention import Retention
 from requorum.offline.backups.staging import Staging
-from requorum.offline.backups.stores.base import StoreError
 from requorum.offline.local_disk import measure_locally
 from requorum.remote.probes.space import Place, check_room
 from requorum.run.backup.continuity import (
@@ -42,7 +41,7 @@ class NoBackupError(Exception):
 
 @dataclass
 class Outcome:
-    """A verified backup, and what the operator should know about it."""
+    """A saved backup, and what the operator should know about it."""
 
     backup: Backup
     warnings: list[str]
@@ -73,7 +72,7 @@ def take_backup(
     make_job: Callable[..., Job],
     accepted: str = "",
 ) -> Outcome:
-    """Add a verified backup to a store, encrypted if there are `recipients`, and then remove old ones.
+    """Add a backup to a store, encrypted if there are `recipients`, and then remove old ones.
 
     If `keep` has no rule, every backup stays. `accepted` names a backup whose data the cluster is meant to lack.
 
@@ -81,7 +80,7 @@ def take_backup(
     """
     store = open_backups(location, inventory.cluster)
     with store.locked():
-        unread: dict[str, StoreError] = {}
+        unread: dict[str, OSError] = {}
         earlier = store.backups(unread=unread)
         with store.begin() as new, closing(Staging(new, recipients)) as staging, ExitStack() as cleanup:
             job = make_job(inventory, staging, cleanup)
@@ -99,6 +98,8 @@ def take_backup(
                 peer_urls=job.cluster.peer_urls,
             )
             outcome = Outcome(staging.publish(manifest), job.warnings, job.failures)
+        if manifest.doubt:
+            outcome.failures.append(f"{manifest.describe_doubt()} No older backup was removed.")
         outcome.losses = explain_loss(continuity, earlier, job.cluster, inventory, location)
         if continuity.unknown:
             outcome.warnings.append(continuity.describe_unknown())
@@ -107,6 +108,8 @@ def take_backup(
                 compare = partial(compare_with_backup, cluster=job.cluster, bumps=manifest.bumps)
                 outcome.pruned = prune(store, outcome.backup, keep, unread, compare)
                 outcome.warnings += outcome.pruned.warnings
+                if fault := outcome.pruned.fault_of_new:
+                    outcome.failures.append(f"The new backup could not be read back, so none was removed. {fault}")
             except OSError as error:
                 reason = f"{error.filename}: {error.strerror}. {getattr(error, 'advice', '')}"
                 outcome.failures.append(f"An older backup could not be removed: {reason.strip()}")

@@ -1,5 +1,6 @@
 """Order the snapshots that were found, and word the offer to restore one."""
 
+import math
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 
@@ -18,6 +19,7 @@ _OTHER = (
     "Their revisions cannot be compared with those above, so check which you need:"
 )
 _UNREAD = "These files may contain the newest snapshot, but they are damaged or would take too long to read here:"
+_UNOPENED = "These could not be searched, and may contain the newest snapshot:"
 
 
 @dataclass(frozen=True, slots=True)
@@ -40,10 +42,20 @@ class FoundSnapshot:
     is_encrypted: bool = False
     is_after_loss: bool = False
     """It is the backup of a cluster that had lost its data, so its revision does not make it newer."""
+    is_doubted: bool = False
+    """Its manifest records a doubt about its data."""
+    is_doubted: bool = False
+    """Its manifest records a doubt about its data."""
     may_be_foreign: bool = False
     """Nothing shows whose it is: it has no manifest, and any cluster with loopback peer URLs can have its IDs."""
     state: State | None = field(default=None, compare=False, repr=False)
     """None if its records cannot be read during a search."""
+    fault: str = ""
+    """Why this file or directory could not be opened. It may then be anything, and has no age or size."""
+
+    @classmethod
+    def unopened(cls, source: str, fault: str) -> FoundSnapshot:
+        return cls(source, age=math.inf, size=0, fault=fault)
 
 
 def list_snapshots(snapshots: Sequence[FoundSnapshot]) -> tuple[str, FoundSnapshot | None]:
@@ -56,10 +68,12 @@ def list_snapshots(snapshots: Sequence[FoundSnapshot]) -> tuple[str, FoundSnapsh
     for history in histories[:_SHOWN]:
         heading = _FIRST if history is histories[0] else _OTHER
         text += [heading, *_rows(history, _SHOWN if history is histories[0] else _SHOWN_OTHERS, best)]
-    if unread := sorted(
-        (snapshot for snapshot in snapshots if snapshot.revision is None), key=lambda snapshot: snapshot.age
-    ):
+    unread = [snapshot for snapshot in snapshots if snapshot.revision is None and not snapshot.fault]
+    if unread:
+        unread.sort(key=lambda snapshot: snapshot.age)
         text += [_UNREAD, *_rows(unread, _SHOWN_OTHERS if histories else _SHOWN, None)]
+    if unopened := list(dict.fromkeys(snapshot for snapshot in snapshots if snapshot.fault)):
+        text += [_UNOPENED, *_rows(unopened, _SHOWN_OTHERS, None)]
     return lines(*text), best
 
 
@@ -141,6 +155,8 @@ def describe_found(snapshots: Sequence[FoundSnapshot], searched: Sequence[str], 
         return text
     if best is None:
         latest = min(snapshots, key=lambda snapshot: snapshot.age)
+        if latest.fault:
+            return lines(text, "Make them readable, and run the same command again.")
         plan = invocation.command("plan", restore=latest.source, needs_key=latest.is_encrypted)
         return lines(text, "To verify one and see its revision, run:", f"  {plan}")
     has_copies = best.has_checksum and not all(snapshot.has_checksum for snapshot in snapshots)
@@ -161,6 +177,8 @@ def _rows(snapshots: Sequence[FoundSnapshot], limit: int, best: FoundSnapshot | 
 
 
 def describe_snapshot(snapshot: FoundSnapshot) -> str:
+    if snapshot.fault:
+        return f"  {snapshot.source} ({snapshot.fault})"
     details = [] if snapshot.revision is None else [f"revision {snapshot.revision}"]
     details += [
         f"{'taken' if snapshot.cluster_id else 'file modified'} {age(max(0, snapshot.age))} ago",
@@ -168,6 +186,8 @@ def describe_snapshot(snapshot: FoundSnapshot) -> str:
     ]
     details += [] if snapshot.has_checksum else ["a copy without a checksum"]
     details += ["encrypted"] if snapshot.is_encrypted else []
+    details += ["its data may be wrong"] if snapshot.is_doubted else []
     details += ["taken after the cluster had lost its data"] if snapshot.is_after_loss else []
+    details += ["its data is not verified, and may be wrong"] if snapshot.is_doubted else []
     details += ["of an unknown cluster, as its peer URL is a loopback address"] if snapshot.may_be_foreign else []
     return f"  {snapshot.source} ({', '.join(details)})"

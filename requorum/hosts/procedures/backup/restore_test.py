@@ -1,6 +1,7 @@
 """Test a cluster's newest backup, as a run with a journal, reports and a seal.
 
-Invariant: the test passes only if etcd has served the data of the newest finished backup, and that backup is recent enough.
+Invariant: the test passes only if etcd has served the data of the newest finished backup, and that backup is recent
+enough and records no doubt.
 """
 
 import time
@@ -14,6 +15,7 @@ from requorum.audit.journal import records
 from requorum.audit.journal.file import Journal, JournalError
 from requorum.audit.retention import remove_old_checks
 from requorum.common import invocation
+from requorum.common.parsing.location import Location
 from requorum.common.problems import Problem
 from requorum.common.times import journal_time
 from requorum.hosts.procedures.backup.verification import Measurement, Verifier, try_restore
@@ -23,7 +25,7 @@ from requorum.offline.backups.format import Backup
 from requorum.plugin.cluster import implementation_for
 from requorum.plugin.evidence import Evidence
 from requorum.remote import LocalDiskFullError
-from requorum.run.backup.newest import NoNewestError, describe_unusable, judge_backup, open_newest
+from requorum.run.backup.newest import NoNewestError, check_dates, describe_unusable, judge_backup, open_newest
 from requorum.run.roles import CONTROL_NODE
 
 _EXIT_CODES = {"restore-tested": 0, "failed": 1, "interrupted": 2, "incomplete": 5, "refused": 6}
@@ -96,6 +98,7 @@ def _last_record(outcome: str, causes: Sequence[str], advice: str) -> records.En
 
 class _RestoreTest:
     _backup: Backup
+    _future: Sequence[Location]
     _verifier: Verifier
 
     def __init__(self, inventory: Inventory, identities: Sequence[Path], journal: Journal) -> None:
@@ -127,7 +130,7 @@ class _RestoreTest:
         if not self._passes(_FIND, self._find):
             return "failed"
         # A backup that is too old is still the one that a restore would use, so the test goes on.
-        is_acceptable = self._passes(_JUDGE, lambda: judge_backup(self._inventory, self._backup))
+        is_acceptable = self._passes(_JUDGE, self._judge)
         if not self._passes(_VERIFY, self._verify):
             return "failed"
         if self._inventory.kind != "hosts":
@@ -157,10 +160,12 @@ class _RestoreTest:
 
     def _find(self) -> list[Problem]:
         try:
-            self._backup = open_newest(self._inventory, backups_location(self._inventory.backup.to))
+            newest = open_newest(self._inventory, backups_location(self._inventory.backup.to))
         except NoNewestError as error:
             self.tested = records.RestoreTested(backup=error.location)
             return [error.problem]
+        self._backup = newest.backup
+        self._future = newest.future
         manifest = self._backup.manifest
         self.tested = records.RestoreTested(
             backup=str(self._backup.location),
@@ -171,6 +176,9 @@ class _RestoreTest:
             has_v2=manifest.has_v2,
         )
         return []
+
+    def _judge(self) -> list[Problem]:
+        return [*judge_backup(self._inventory, self._backup), *check_dates(self._future)]
 
     def _verify(self) -> list[Problem]:
         self._verifier = Verifier(self._backup, self._identities, self._cleanup, self._measurement)

@@ -103,6 +103,9 @@ def verify_backup(
         rows += _contents(backup)
         with ExitStack() as cleanup:
             rows += Verifier(backup, identities, cleanup).rows(inventory)
+        if backup.manifest.doubt:
+            rows.append(("error", backup.manifest.describe_doubt()))
+            rows.append(("next", "Run `requorum check`, correct what it reports, and take a new backup."))
     except BackupError as error:
         rows.append(("mismatch" if isinstance(error, DamagedManifestError) else "error", str(error)))
         rows += [("next", error.__cause__.advice)] if isinstance(error.__cause__, StoreError) else []

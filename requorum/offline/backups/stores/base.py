@@ -63,11 +63,13 @@ class Store(ABC):
     cluster: str
 
     @abstractmethod
-    def backups(self, limit: int | None = None, unread: dict[str, StoreError] | None = None) -> list[Backup]:
+    def backups(self, limit: int | None = None, unread: dict[str, OSError] | None = None) -> list[Backup]:
         """Return the backups, or the newest `limit`, newest first. Renamed and unfinished ones are left out.
 
-        So is one whose manifest a server does not deliver. With `unread`, its name and the error are added there.
-        Otherwise the error is raised if that backup may be the newest, so that a failing server does not look empty.
+        Those that are dated in the future come first, and do not count towards `limit`.
+
+        A backup whose manifest cannot be read or understood is left out too. With `unread`, its name and the error are
+        added there. Otherwise the error is raised if that backup may be the newest, so that it does not look absent.
         """
 
     @abstractmethod

@@ -20,7 +20,7 @@ from requorum.offline.backups.format import (
     is_backup_name,
     list_backups,
 )
-from requorum.offline.backups.stores.base import NewBackup, Store, StoreError, Write
+from requorum.offline.backups.stores.base import NewBackup, Store, Write
 from requorum.remote.control_lock import Lock
 
 
@@ -29,8 +29,8 @@ class DirectoryStore(Store):
     location: Path
     cluster: str
 
-    def backups(self, limit: int | None = None, unread: dict[str, StoreError] | None = None) -> list[Backup]:
-        return list_backups(self.location, self.cluster)[:limit]
+    def backups(self, limit: int | None = None, unread: dict[str, OSError] | None = None) -> list[Backup]:
+        return list_backups(self.location, self.cluster, limit, unread)
 
     @contextmanager
     def locked(self) -> Iterator[None]:

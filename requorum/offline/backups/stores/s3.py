@@ -21,15 +21,7 @@ from typing import IO, Any
 
 from requorum.common.parsing.backup_names import MANIFEST
 from requorum.common.parsing.location import S3Url
-from requorum.offline.backups.format import (
-    PARTIAL,
-    Backup,
-    BackupError,
-    Manifest,
-    directory_name,
-    is_backup_name,
-    read_backup,
-)
+from requorum.offline.backups.format import PARTIAL, Backup, Manifest, is_backup_name, read_newest
 from requorum.offline.backups.stores.base import NewBackup, Store, StoreError, Write
 from requorum.offline.backups.stores.s3_client import QUICK, TRANSFER, Limits, S3Client
 from requorum.remote.control_lock import LockedError, start_time
@@ -73,19 +65,9 @@ class S3Store(Store):
         self.location, self.cluster, self._client = location, cluster, client
         self._root = S3Folder(location, client)
 
-    def backups(self, limit: int | None = None, unread: dict[str, StoreError] | None = None) -> list[Backup]:
-        names = self._list("")
-        backups: list[Backup] = []
-        errors = {} if unread is None else unread
+    def backups(self, limit: int | None = None, unread: dict[str, OSError] | None = None) -> list[Backup]:
         with ThreadPoolExecutor(_PARALLEL_READS) as pool:
-            while names and len(backups) != limit:
-                count = len(names) if limit is None else limit - len(backups)
-                backups += filter(None, pool.map(lambda name: self._read(name, errors), names[:count]))
-                del names[:count]
-        for name in sorted(errors, reverse=True) if unread is None else ():
-            if not backups or (name > backups[0].location.name and errors[name].errno != errno.EACCES):
-                raise errors[name]
-        return backups
+            return read_newest(map(self._folder, self._list("")), limit, unread, pool.map)
 
     @contextmanager
     def locked(self) -> Iterator[None]:
@@ -125,17 +107,6 @@ class S3Store(Store):
         """Return the names of backups that occur with a suffix, newest first."""
         names = (name.removesuffix(suffix) for name in self._root.names() if name.endswith(suffix))
         return sorted((name for name in names if is_backup_name(name, self.cluster)), reverse=True)
-
-    def _read(self, name: str, errors: dict[str, StoreError]) -> Backup | None:
-        """Return None if a prefix is no readable backup. A failure of the server is added to `errors`."""
-        try:
-            backup = read_backup(self._folder(name))
-        except BackupError as error:
-            cause = error.__cause__
-            if isinstance(cause, StoreError) and cause.errno not in (errno.ENOENT, errno.ENODATA):
-                errors[name] = cause
-            return None
-        return backup if directory_name(backup.manifest.cluster, backup.manifest.taken_at) == name else None
 
     def _reserve(self, name: str) -> bool:
         """Take a name, unless it is in use. Timers on two machines may start in the same second."""

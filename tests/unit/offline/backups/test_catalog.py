@@ -12,7 +12,7 @@ from requorum.hosts.diagnosis.verdict.diagnose import diagnose
 from requorum.hosts.procedures.restore.remedies import suggest_snapshots
 from requorum.inventory import Backup as Settings
 from requorum.inventory import load
-from requorum.offline.backups.catalog import Pruned, prune
+from requorum.offline.backups.catalog import prune
 from requorum.offline.backups.format import BackupError, list_backups, read_backup
 from requorum.offline.backups.retention import Retention
 from requorum.offline.backups.stores.directory import DirectoryStore
@@ -33,7 +33,8 @@ def test_the_manifest_is_read_back(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     ("old", "new", "message"),
     [
-        ('"format": 1', '"format": 3', "has format 3"),
+        ('"format": 1', '"format": 4', "has format 4"),
+        ('"format": 1', '"format": 3', "does not agree with format 3"),
         ('"format": 1', '"format": 2', "does not agree with format 2"),
         ("requorum-backup", "other", "was not written by"),
         ('"revision": 100', '"revision": "x"', "is damaged"),
@@ -47,7 +48,8 @@ def test_a_wrong_manifest_is_refused(tmp_path: Path, old: str, new: str, message
     path.write_text(path.read_text().replace(old, new))
     with pytest.raises(BackupError, match=message):
         read_backup(path.parent)
-    assert list_backups(tmp_path, "prod") == []
+    with pytest.raises(OSError, match=message):
+        list_backups(tmp_path, "prod")
 
 
 def test_keep_removes_only_older_backups_of_the_cluster(tmp_path: Path) -> None:
@@ -58,7 +60,7 @@ def test_keep_removes_only_older_backups_of_the_cluster(tmp_path: Path) -> None:
     saved(tmp_path, 21).directory.rename(tmp_path / "before-upgrade")
     (tmp_path / "prod-20200101T000000Z").mkdir()
     before = set(tmp_path.iterdir())
-    assert prune(DirectoryStore(tmp_path, "prod"), new, Retention(2)) == Pruned([oldest.directory])
+    assert prune(DirectoryStore(tmp_path, "prod"), new, Retention(2)).removed == [oldest.directory]
     assert set(tmp_path.iterdir()) == before - {oldest.directory}
     assert old.damage() == []
 

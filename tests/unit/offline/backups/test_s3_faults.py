@@ -87,7 +87,7 @@ LISTING = (200, "<R><CommonPrefixes><Prefix>etcd/prod-20260101T000000Z/</Prefix>
         ([failure(400, "ExpiredToken")], "have expired"),
         ([(200, f"<html>{SECRET}", 0)], "the request to list failed"),
         ([LISTING, failure(503, "SlowDown")], "failed with SlowDown"),
-        ([LISTING, failure(403, "AccessDenied")], "not allowed to read"),
+        ([LISTING, failure(403, "AccessDenied"), failure(403, "AccessDenied")], "not allowed to read"),
     ],
 )
 def test_a_failure_is_reported_without_secrets(
@@ -172,6 +172,15 @@ def test_an_unreachable_virtual_host_suggests_the_path_style(host: str) -> None:
     with pytest.raises(StoreError) as caught, S3Client(URL).translated(URL, "list"):
         raise error
     assert ("addressing_style path" in caught.value.advice) == (host == "bucket.minio.invalid")
+
+
+def test_a_denied_manifest_is_absent_only_if_it_is_not_listed(fake: HTTPServer) -> None:
+    listed = "<R><Contents><Key>etcd/prod-20260101T000000Z/manifest.json</Key></Contents></R>"
+    for listing, names in (("<R></R>", []), (listed, ["prod-20260101T000000Z"])):
+        fake.replies += [LISTING, failure(403, "AccessDenied"), (200, listing, 0)]
+        unread: dict[str, OSError] = {}
+        assert open_backups(URL, "prod", quick=True).backups(unread=unread) == []
+        assert list(unread) == names
 
 
 def test_a_download_continues_only_while_it_makes_progress(fake: HTTPServer) -> None:

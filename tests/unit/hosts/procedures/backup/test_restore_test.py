@@ -46,7 +46,7 @@ class Site:
     def describe(self, members: str) -> None:
         self.inventory.write_text(f"cluster: prod\n{members}backup:\n  to: {self.root}/to\n  max_age: 24h\n")
 
-    def add_backup(self, hours: int) -> Path:
+    def add_backup(self, hours: int, doubt: str = "") -> Path:
         taken_at = datetime.now(UTC).replace(microsecond=0) - timedelta(hours=hours)
         directory = self.root / "to" / directory_name("prod", taken_at)
         directory.mkdir(parents=True)
@@ -55,7 +55,7 @@ class Site:
         snapshot = read_saved_snapshot(path)
         files = {path.name: SavedFile.of(path)}
         manifest = Manifest("prod", "1", taken_at, "etcd-0", "3.5.0", snapshot.revision, snapshot.key_count, files)
-        (directory / "manifest.json").write_text(manifest.text())
+        (directory / "manifest.json").write_text(replace(manifest, doubt=doubt).text())
         return directory
 
     def try_restore(self, _: Inventory, snapshot: Snapshot, measurement: Measurement) -> tuple[list[Problem], str]:
@@ -125,6 +125,22 @@ def test_a_damaged_backup_fails_and_names_an_intact_one(site: Site, fault: str) 
     summary = site.verify()
     assert (summary["exit"], summary["restore_test"]["backup"], site.restores) == (1, str(newest), 0)
     assert f"looks intact is {intact.name}" in summary["page"]
+
+
+def test_a_doubted_backup_fails(site: Site) -> None:
+    site.add_backup(1, doubt="The CORRUPT alarm was raised.")
+    summary = site.verify()
+    assert summary["exit"] == 1
+    assert "The CORRUPT alarm was raised." in summary["page"]
+
+
+def test_a_backup_from_the_future_fails_and_does_not_hide_the_newest(site: Site) -> None:
+    site.inventory.write_text(site.inventory.read_text().replace("  max_age: 24h\n", ""))
+    newest = site.add_backup(1)
+    future = site.add_backup(-48)
+    summary = site.verify()
+    assert (summary["exit"], summary["restore_test"]["backup"]) == (1, str(newest))
+    assert f"{future.name} is dated in the future" in summary["page"]
 
 
 def test_a_missing_or_old_backup_fails(site: Site) -> None:
