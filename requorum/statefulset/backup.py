@@ -2,7 +2,9 @@
 
 from collections.abc import Sequence
 from contextlib import ExitStack, closing, suppress
+from dataclasses import replace
 from datetime import datetime
+from functools import partial
 from pathlib import Path
 
 from requorum.audit.journal.file import Journal
@@ -11,13 +13,16 @@ from requorum.common.parsing.backup_names import SNAPSHOT
 from requorum.common.problems import Problem
 from requorum.common.times import parse_time
 from requorum.etcd.alarms import CORRUPT
+from requorum.etcd.api.responses import Hash
 from requorum.etcd.identity import initial_cluster_id, initial_member_id
+from requorum.etcd.storage.membership import voters_of
 from requorum.inventory.statefulset import StatefulSetInventory
 from requorum.offline.backups.format import JOURNAL, Backup, Manifest, SavedFile
 from requorum.offline.backups.staging import Staging
 from requorum.remote import CommandEnded, RemoteError
 from requorum.run.backup.continuity import RecordedRestore, ServingCluster, check_continuity
 from requorum.run.backup.lineage import find_predecessors
+from requorum.run.backup.majority import SavedSnapshot, ServingMember, Voters, check_same_cluster, save_agreed_snapshot
 from requorum.run.backup.procedure import NoBackupError, require_local_room
 from requorum.run.checkpoints import Serving, take_checkpoint
 from requorum.statefulset.access.kubectl import Kubectl
@@ -53,15 +58,15 @@ class StatefulSetJob:
             survey = self._session.surveyor.survey()
             if problems := _find_objections(survey):
                 raise NoBackupError(problems, is_refusal=True)
-            source = survey.serving[-1]
-            require_local_room(self._staging, source.status.db_bytes if source.status else 0)
-            snapshot = self._session.fetch_snapshot(survey.workload, source.name, self._directory)
+            voters = PodVoters(survey, self._session)
+            sources = [replica.name for replica in reversed(survey.serving)]
+            judged = save_agreed_snapshot(voters, sources, partial(self._save_snapshot, survey))
         except RemoteError as error:
             problem = Problem("backup-failed", error.host, f"Expected: {error.expected}.\n{error.found}", error.advice)
             raise NoBackupError([problem], is_refusal=False) from None
-        copy = Path(snapshot.local_path)
-        copy.rename(self._directory / SNAPSHOT)
-        copy.parent.rmdir()
+        source = survey.replicas[judged.saved.source]
+        snapshot = judged.saved.snapshot
+        self.warnings += judged.warnings
 
         for replica in survey.failed:
             if replica.obstacle:
@@ -70,8 +75,6 @@ class StatefulSetJob:
                 self.warnings.append(f"The node of {replica.name} is unreachable.")
             else:
                 self.warnings.append(f"{replica.name} does not serve.")
-        if survey.has_alarm(CORRUPT):
-            self.failures.append(f"The CORRUPT alarm is raised, so the data of {source.name} may be wrong.")
         self.cluster = describe_cluster(survey, self._session, Path("reports", self._inventory.cluster))
         cluster_id = f"{survey.members.cluster_id:x}"
         replaced = Lineage.of(survey.workload).replaced_by(cluster_id)
@@ -91,10 +94,40 @@ class StatefulSetJob:
             consistent_index=snapshot.consistent_index,
             member_ids=tuple(f"{member_id:x}" for member_id in sorted(snapshot.member_ids)),
             checkpoint=checkpoint,
+            doubt=judged.doubt,
         )
+
+    def _save_snapshot(self, survey: Survey, sources: Sequence[str]) -> SavedSnapshot:
+        """Save the snapshot of the first of these members. Raises RemoteError and NoBackupError."""
+        source = survey.replicas[sources[0]]
+        path = self._directory / SNAPSHOT
+        path.unlink(missing_ok=True)
+        require_local_room(self._staging, source.status.db_bytes if source.status else 0)
+        snapshot = self._session.fetch_snapshot(survey.workload, source.name, self._directory)
+        copy = Path(snapshot.local_path)
+        copy.rename(path)
+        copy.parent.rmdir()
+        return SavedSnapshot(source.name, replace(snapshot, local_path=str(path)))
 
     def _record(self, ended: CommandEnded) -> None:
         self._journal.add(ended.as_record("backup"))
+
+
+class PodVoters(Voters):
+    def __init__(self, survey: Survey, session: Session) -> None:
+        self._survey = survey
+        self._session = session
+        self.count = len(voters_of(survey.members.members))
+        self.revisions = {replica.name: replica.revision for replica in survey.serving}
+        self.has_corrupt_alarm = survey.has_alarm(CORRUPT)
+        self.hashers = [self._hash_store]
+
+    def read_revision(self, name: str) -> int:
+        return self._session.etcdctl(self._survey.workload, name).revision()
+
+    def _hash_store(self, name: str, revision: int) -> Hash:
+        status = self._survey.replicas[name].status
+        return self._session.etcdctl(self._survey.workload, name).hash(revision, status.db_bytes if status else 0)
 
 
 def _find_objections(survey: Survey) -> list[Problem]:
@@ -106,10 +139,11 @@ def _find_objections(survey: Survey) -> list[Problem]:
         return [*check_asked(survey), *filter(None, causes)]
     if not survey.serving:
         return [Problem("backup-no-quorum", "", "No member reports a quorum.", advise_plan())]
-    if len(survey.histories) > 1:
-        summary = f"The pods serve {len(survey.histories)} different histories, so it is unknown which has your data."
-        return [Problem("backup-two-clusters", "", summary, advise_plan())]
-    return []
+    serving = []
+    for replica in survey.serving:
+        if replica.status and replica.members:
+            serving.append(ServingMember(replica.name, replica.status, replica.members))
+    return check_same_cluster(serving, advise_plan())
 
 
 def compare_with_backups(run: StatefulSetRun) -> tuple[list[Problem], str]:

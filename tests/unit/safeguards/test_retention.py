@@ -22,7 +22,7 @@ from tests.encrypted_backups import new_key
 from tests.unit.safeguards import fake_hosts, fake_statefulset
 from tests.unit.safeguards.deployments import DEPLOYMENTS, FAKES
 from tests.unit.safeguards.outcome import Result
-from tests.unit.safeguards.situation import NAMES, Data, EtcdctlError, Member, Situation, State
+from tests.unit.safeguards.situation import NAMES, WRONG_VALUE, Data, EtcdctlError, Member, Situation, State
 
 CANNOT_ARISE = {"k3s": "k3s and RKE2 take and remove their own snapshots, so `requorum backup` refuses them."}
 DAY = 86400
@@ -160,6 +160,34 @@ def test_a_monthly_backup_outlasts_its_successors(back_up, is_continued):
     assert monthly.location in outcome.pruned.removed
     assert middle.directory.exists() != is_continued
     assert outcome.losses == []
+
+
+@dataclass(frozen=True)
+class Diverged(Situation):
+    """A wrong value changes its member's hash."""
+
+    def ask_etcd(self, name, topic):
+        output = super().ask_etcd(name, topic)
+        if topic == "hash" and self.member(name).data.damaged:
+            return output.replace('"hash":', '"hash":1')
+        return output
+
+
+@pytest.mark.parametrize("alarm", ["", "CORRUPT"])
+def test_a_statefulset_is_saved_from_its_majority(tmp_path, monkeypatch, alarm):
+    """The last pod would be the first choice."""
+    right = Member(State.SERVING, CURRENT)
+    wrong = Member(State.SERVING, Data("current", damaged="value"))
+    fake = FAKES["statefulset"](Diverged((right, right, wrong), alarm=alarm), tmp_path, monkeypatch)
+    monkeypatch.undo()  # The fake has disabled the journal.
+    monkeypatch.setattr(statefulset_backup, "Kubectl", partial(fake_statefulset.FakeKubectl, fake))
+    inventory = load(fake.write_inventory(tmp_path))
+    outcome = take_backup(inventory, tmp_path / "backups", NEWEST, (), statefulset_backup.StatefulSetJob)
+    assert outcome.backup.manifest.host == NAMES[1]
+    assert WRONG_VALUE not in outcome.backup.snapshot.read_bytes()
+    assert f"{NAMES[2]} has other data than the majority" in outcome.warnings[0]
+    assert outcome.backup.manifest.doubt == ("The CORRUPT alarm was raised." if alarm else "")
+    assert bool(outcome.failures) == bool(alarm)
 
 
 def test_the_comparison_does_not_damage_the_new_backup_of_a_statefulset(tmp_path, monkeypatch):

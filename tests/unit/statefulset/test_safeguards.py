@@ -111,7 +111,7 @@ def test_a_cluster_that_lives_on_elsewhere_is_no_predecessor(tmp_path):
 
 UNFIT_FOR_BACKUP = {
     "backup-no-quorum": DOWN,
-    "backup-two-clusters": survey(serving(0), serving(1, revision=7)),
+    "backup-two-clusters": survey(serving(0), replace(serving(1), status=replace(serving(1).status, cluster_id=7))),
     "backup-during-recovery": survey(serving(0), marker=marker()),
     "backup-no-space": survey(replace(serving(0), status=replace(serving(0).status, db_bytes=1 << 60))),
 }

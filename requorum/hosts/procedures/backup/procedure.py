@@ -12,13 +12,12 @@ from threading import Lock
 from requorum.audit.journal.file import Journal
 from requorum.common.parsing.backup_names import SNAPSHOT, SUMS
 from requorum.common.problems import Problem
-from requorum.etcd.alarms import CORRUPT
 from requorum.etcd.api.responses import denial_in
 from requorum.etcd.snapshot import Snapshot
 from requorum.etcd.storage.errors import DataError
 from requorum.hosts.changes.backup import SaveSnapshot
 from requorum.hosts.diagnosis.preflight import authentication
-from requorum.hosts.diagnosis.preflight.capacity import database_bytes, has_alarm
+from requorum.hosts.diagnosis.preflight.capacity import database_bytes
 from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.facts.shell import CTL
 from requorum.hosts.facts.state.v2_api import CTL2
@@ -27,6 +26,7 @@ from requorum.hosts.procedures.backup import control_plane
 from requorum.hosts.procedures.backup import rules as backup_source
 from requorum.hosts.procedures.backup.hosts import describe_cluster, open_remotes, survey_hosts, workspace
 from requorum.hosts.procedures.backup.verification import verify_v2
+from requorum.hosts.procedures.backup.voters import HostVoters
 from requorum.hosts.procedures.v2.operations import back_up_v2
 from requorum.hosts.survey.checkpoint import take_hosts_checkpoint
 from requorum.inventory import Inventory
@@ -39,6 +39,7 @@ from requorum.remote.channel import Sink
 from requorum.remote.watch import STALL_SECONDS, watch_read
 from requorum.run.backup.continuity import ServingCluster
 from requorum.run.backup.lineage import find_bumps, find_predecessors
+from requorum.run.backup.majority import SavedSnapshot, save_agreed_snapshot
 from requorum.run.backup.procedure import NoBackupError, require_local_room
 from requorum.run.change import Change
 from requorum.run.executor import ChangeStoppedError, Executor
@@ -73,19 +74,24 @@ class HostJob:
         self.warnings += backup_source.describe_absent_members(reached, self._missing)
         voters = backup_source.healthy_voters(reached)
         with_v2 = self._may_have_v2_data(voters)
-        sources = self._with_space(voters, with_v2)
+        sources = {facts.name: facts for facts in self._with_space(voters, with_v2)}
         configurations = [self._pool.submit(self._save_configuration, facts.name, facts) for facts in reached]
         try:
-            source, snapshot = self._save_snapshot(sources)
+            judged = save_agreed_snapshot(
+                HostVoters(voters, self._remotes),
+                list(sources),
+                lambda names: self._save_snapshot([sources[name] for name in names]),
+            )
         except Exception:
             wait(configurations)  # They write to the directory that is about to be removed.
             raise
         for configuration in configurations:
             configuration.result()
+        source = sources[judged.saved.source]
+        snapshot = judged.saved.snapshot
+        self.warnings += judged.warnings
         needs = self._finish_control_plane(snapshot)
         v2_keys, v2_error = self._save_v2(source) if with_v2 else (0 if source.enables_v2 else None, "")
-        if has_alarm(source, CORRUPT):
-            self.failures.append(f"The CORRUPT alarm is raised, so the data of {source.name} may be wrong.")
         runs = Path("reports", self._inventory.cluster)
         self.cluster = describe_cluster(self._inventory, source, reached, self._remotes, runs)
         status = source.api.status
@@ -111,6 +117,7 @@ class HostJob:
             member_ids=tuple(f"{member_id:x}" for member_id in sorted(snapshot.member_ids)),
             checkpoint=take_hosts_checkpoint("backup", now, voters, self._remotes),
             needs=needs,
+            doubt=judged.doubt,
         )
 
     def _may_have_v2_data(self, voters: Sequence[HostFacts]) -> bool:
@@ -188,14 +195,14 @@ class HostJob:
                 hosts_by_need.setdefault(need, []).append(name)
         return tuple(f"{', '.join(hosts)}: {need}" for need, hosts in hosts_by_need.items())
 
-    def _save_snapshot(self, sources: Sequence[HostFacts]) -> tuple[HostFacts, Snapshot]:
-        """Return the first member whose snapshot is verified, and that snapshot. Raises NoBackupError."""
+    def _save_snapshot(self, sources: Sequence[HostFacts]) -> SavedSnapshot:
+        """Return the first of these members' snapshots that is intact. Raises NoBackupError."""
         problems: list[Problem] = []
         for facts in sources:
+            self._discard(SNAPSHOT)
             try:
                 snapshot = self._fetch_snapshot(facts)
             except (ChangeStoppedError, RemoteError, DataError) as error:
-                self._discard(SNAPSHOT)
                 if denial := denial_in(str(error)):
                     problems.append(authentication.denial(facts, self._inventory.etcd.auth, denial))
                 else:
@@ -205,7 +212,7 @@ class HostJob:
                     )
                 continue
             self.warnings += [problem.headline for problem in problems]
-            return facts, snapshot
+            return SavedSnapshot(facts.name, snapshot)
         raise NoBackupError(problems, is_refusal=False)
 
     def _fetch_snapshot(self, facts: HostFacts) -> Snapshot:

@@ -1,4 +1,4 @@
-"""Decide whether `requorum backup` may run, and which member writes the snapshot.
+"""Decide whether `requorum backup` may run, and which members can write the snapshot.
 
 Invariant: a snapshot is taken only from a voter that has just served a linearizable read, so it has every write that was
 acknowledged before the backup began.
@@ -13,6 +13,7 @@ from requorum.hosts.diagnosis.preflight.capacity import database_bytes
 from requorum.hosts.facts.host import HostFacts
 from requorum.inventory import Inventory
 from requorum.remote.probes.space import SEGMENT, Place, check_room
+from requorum.run.backup.majority import ServingMember, check_same_cluster
 
 RESERVE = 2 * SEGMENT
 """The bytes that a backup leaves free on a host. etcd may use the same disk, and stops if it cannot extend its WAL."""
@@ -41,20 +42,11 @@ def objections(inventory: Inventory, reached: Sequence[HostFacts], unreachable: 
         summary = "\n".join(["No member reports a quorum.", *(f"{name}: {why}" for name, why in reasons.items())])
         remedy = f"To see what is wrong and how it would be recovered, run:\n  {invocation.command('plan')}"
         return [Problem("backup-no-quorum", "", summary, remedy)]
-    first = voters[0]
-    if others := [facts.name for facts in voters if not _is_same_cluster(first, facts)]:
-        summary = (
-            f"{first.name} is not in the same cluster as {', '.join(others)}, so it is unknown which has your data."
-        )
-        return [Problem("backup-two-clusters", "", summary, f"For details, run:\n  {invocation.command('checks')}")]
-    return []
-
-
-def _is_same_cluster(first: HostFacts, other: HostFacts) -> bool:
-    """Return whether both members list each other. A forced start keeps the cluster ID, so that is not enough."""
-    ids = {facts.api.status.cluster_id for facts in (first, other) if facts.api.status}
-    pairs = ((first, other), (other, first))
-    return len(ids) == 1 and all(a.member_id in {member.id for member in b.members} for a, b in pairs)
+    serving = []
+    for facts in voters:
+        if facts.api.status and facts.api.members:
+            serving.append(ServingMember(facts.name, facts.api.status, facts.api.members))
+    return check_same_cluster(serving, f"For details, run:\n  {invocation.command('checks')}")
 
 
 def check_host_space(facts: HostFacts, inventory: Inventory, *, with_v2: bool) -> list[Problem]:

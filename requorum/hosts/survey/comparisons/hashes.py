@@ -67,6 +67,15 @@ def require_revision(remote: Remote, revision: int) -> None:
         raise unexpected_answer(remote, f"the keys at revision {revision}", result.stderr)
 
 
+def read_revision(remote: Remote) -> int:
+    """Return the revision of a linearizable read. Raises RemoteError."""
+    result = remote.run(f"{CTL}ctl get --consistency=l {PROBE} -w json", seconds=90)
+    try:
+        return int(json.loads(result.stdout)["header"]["revision"])
+    except ValueError, LookupError, TypeError:
+        raise unexpected_answer(remote, "the member's revision", result.stderr) from None
+
+
 def count_keys(remote: Remote, facts: HostFacts, revision: int = 0) -> tuple[int, int] | None:
     """Return the number of keys at a revision, or now, and the member's present revision; None if it does not answer.
 

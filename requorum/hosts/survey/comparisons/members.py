@@ -1,7 +1,6 @@
 """Group the healthy members by their data, while clients may be writing. Changes nothing.
 
-A linearizable read returns at least the revision that any member has reported before. A member that returns less has
-skipped writes. The others are compared by their hashes at one revision.
+A member whose revision is behind has skipped writes. The others are compared by their hashes at one revision.
 """
 
 import base64
@@ -14,13 +13,13 @@ from typing import NamedTuple
 
 from requorum.common import progress
 from requorum.common.threads import read_each
-from requorum.etcd.api.client import PROBE
 from requorum.etcd.api.responses import Hash
+from requorum.etcd.levels import split_by_revision
 from requorum.hosts.diagnosis.preflight.capacity import database_bytes
 from requorum.hosts.facts.host import Agreement, HostFacts
 from requorum.hosts.facts.shell import CTL
 from requorum.hosts.facts.state.key_pages import PAGES, encode_bounds
-from requorum.hosts.survey.comparisons.hashes import hash_keys, hash_store, page_bounds
+from requorum.hosts.survey.comparisons.hashes import hash_keys, hash_store, page_bounds, read_revision
 from requorum.hosts.survey.comparisons.keys import KEYS_SHOWN
 from requorum.hosts.survey.surveyor import unexpected_answer
 from requorum.remote import Remote, RemoteError, UnexpectedOutputError
@@ -72,17 +71,15 @@ class _Members:
     facts: Mapping[str, HostFacts]
 
     def revision(self, name: str) -> int:
-        return int(json.loads(self._run(name, f"ctl get --consistency=l {PROBE} -w json"))["header"]["revision"])
+        return read_revision(self.remotes[name])
 
     def groups(self, before: Mapping[str, int], now: Mapping[str, int]) -> Iterator[Agreement]:
         """Yield the groups, given two successive readings of each member's revision."""
-        behind = list(now)
-        while behind:
-            revision = max(min(before[name], now[name]) for name in behind)
-            level, behind = [n for n in behind if now[n] >= revision], [n for n in behind if now[n] < revision]
-            hashes = self._hashes(level, revision)
+        for level in split_by_revision(before, now):
+            hashes = self._hashes(level.names, level.revision)
             for value in set(hashes.values()):
-                yield Agreement(tuple(name for name in level if hashes[name] == value), revision, frozenset(behind))
+                hosts = tuple(name for name in level.names if hashes[name] == value)
+                yield Agreement(hosts, level.revision, level.behind)
 
     def _hashes(self, names: Sequence[str], revision: int) -> dict[str, Hash]:
         """Return etcd's own hashes if they are comparable, and otherwise checksums of the keys."""

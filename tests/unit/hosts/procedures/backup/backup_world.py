@@ -22,7 +22,8 @@ from tests.unit.local_shell import LocalShell, stand_in
 
 SAMPLE = Sample("3.4.23")
 COMPACTED_STORE = """case $* in
-  *--from-key\\ --rev=0*) echo '{"header":{"revision":99999}}'; exit ;;
+  *hashkv*) echo '[{"HashKV":{"header":{"cluster_id":1},"hash":'$digest'}}]'; exit ;;
+  *--from-key\\ --rev=0* | *--consistency=l*) echo '{"header":{"revision":99999}}'; exit ;;
   *--from-key*) echo "required revision has been compacted" >&2; exit 1 ;;
 esac"""
 
@@ -32,7 +33,7 @@ class FakeRemote(LocalShell):
         super().__init__(stands_in=directory / host)
         self.name, self.damages, self.holders = host, damages, []
 
-    def run(self, script: str, *, seconds: float = 30, change: bool = False):
+    def run(self, script: str, *, seconds: float = 30, change: bool = False, stdin: bytes = b""):
         assert not change, "a backup must not take the host lock"
         return super().run(script, seconds=seconds)
 
@@ -56,7 +57,8 @@ class World:
     damaging: set[str] = field(default_factory=set)
     """The hosts whose snapshot changes on its way."""
 
-    def add(self, facts: HostFacts, snapshot: bytes | None = None, revision: int = 1) -> None:
+    def add(self, facts: HostFacts, snapshot: bytes | None = None, revision: int = 1, digest: int = 1) -> None:
+        """Add or replace a host. `digest` is its member's hash."""
         status = facts.api.status and replace(facts.api.status, revision=revision, raft_index=99999)
         long_running = replace(facts.machine, uptime=1e6)
         self.hosts[facts.name] = replace(facts, api=replace(facts.api, status=status), machine=long_running)
@@ -64,7 +66,7 @@ class World:
         directory.mkdir(exist_ok=True)
         (directory / "db").write_bytes(SAMPLE.snapshot() if snapshot is None else snapshot)
         saving = f'[[ $* == *"snapshot save snapshot.db" ]] && cp {directory}/db snapshot.db'
-        stand_in(directory, "etcdctl", f"{COMPACTED_STORE}\n{saving}")
+        stand_in(directory, "etcdctl", f"digest={digest}\n{COMPACTED_STORE}\n{saving}")
 
     def survey(self, host: str) -> HostFacts:
         if host not in self.hosts:

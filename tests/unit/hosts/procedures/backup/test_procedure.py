@@ -95,13 +95,41 @@ def test_a_bad_snapshot_never_replaces_a_backup(world: World, capsys: pytest.Cap
 def test_members_that_are_down_are_reported(world: World, capsys: pytest.CaptureFixture[str]) -> None:
     del world.hosts[name(1)]
     world.add(stopped(2))
-    assert world.back_up() == 0
+    assert world.back_up() == 1
     [backup] = world.backups
+    assert backup.manifest.doubt == "Fewer than 2 of the 3 voters could be compared."
     assert backup.manifest.missing == {name(1): "no route"}
     assert f"{name(2)}-config.tar.gz" in backup.manifest.files
     err = " ".join(capsys.readouterr().err.split())
     assert f"{name(1)} could not be surveyed" in err
     assert f"etcd on {name(2)} is not healthy" in err
+
+
+def test_the_snapshot_is_taken_from_the_majority(world: World, capsys: pytest.CaptureFixture[str]) -> None:
+    world.add(healthy(1), digest=2)  # Otherwise, this member is the first choice.
+    assert world.back_up() == 0
+    [backup] = world.backups
+    assert (backup.manifest.host, backup.manifest.doubt) == (name(2), "")
+    assert f"{name(1)} has other data than the majority" in " ".join(capsys.readouterr().err.split())
+
+
+@pytest.mark.parametrize("is_encrypted", [False, True])
+def test_a_backup_without_a_majority_is_saved_in_doubt(
+    world: World, capsys: pytest.CaptureFixture[str], is_encrypted: bool
+) -> None:
+    options = ["--encrypt-to", new_key(world.root / "key")] if is_encrypted else []
+    assert world.back_up(*options) == 0
+    [good] = world.backups
+    for number in range(3):
+        world.add(healthy(number), digest=number)
+    capsys.readouterr()
+    assert world.back_up("--keep", "1", *options) == 1
+    doubted, kept = world.backups
+    assert kept == good
+    assert "no majority of the 3 voters agreed" in doubted.manifest.doubt
+    assert "verified" not in capsys.readouterr().out
+    assert [cli.main(["verify", str(backup.directory)]) for backup in (good, doubted)] == [0, 4]
+    assert doubted.manifest.doubt in " ".join(capsys.readouterr().out.split())
 
 
 def test_lost_v2_data_fails_the_backup_and_removes_nothing(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
