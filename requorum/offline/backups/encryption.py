@@ -19,7 +19,7 @@ from types import ModuleType
 from typing import IO, Any
 
 from requorum.common.parsing.text_file import NotTextError, decode_text
-from requorum.offline.backups.file_types import ZSTD, format_of
+from requorum.offline.backups.file_types import ZSTD
 
 BLOCK = 1 << 20
 _PIPE_BYTES = BLOCK if sys.platform == "linux" else -1
@@ -186,13 +186,15 @@ def _load(age: ModuleType, path: Path) -> list[Any]:
     return identities
 
 
-def decrypt(source: IO[bytes], write: Callable[[bytes], object], identities: Sequence[Any]) -> None:
-    """Pass a stream's plain content to `write`. Content that was compressed with zstd is also decompressed.
+def decrypt(
+    source: IO[bytes], write: Callable[[bytes], object], identities: Sequence[Any], *, is_compressed: bool
+) -> None:
+    """Pass a stream's plain content to `write`. With `is_compressed`, the content is also decompressed with zstd.
 
     Raises IdentityError, DamagedError, and whatever `source` and `write` raise.
     """
     age = import_age()
-    streams = _Streams(source, write)
+    streams = _Streams(source, write, is_compressed=is_compressed)
     unsupported = [identity for identity in identities if isinstance(identity, IdentityError)]
     try:
         age.decrypt_io(streams, streams, [identity for identity in identities if identity not in unsupported])
@@ -206,11 +208,11 @@ def decrypt(source: IO[bytes], write: Callable[[bytes], object], identities: Seq
 class _Streams:
     """The reader and writer that pyrage calls. It keeps their first exception, which pyrage would replace or drop."""
 
-    def __init__(self, source: IO[bytes], write: Callable[[bytes], object]) -> None:
+    def __init__(self, source: IO[bytes], write: Callable[[bytes], object], *, is_compressed: bool) -> None:
         self._source, self._write = source, write
         self._zstd = importlib.import_module(ZSTD)
         self._frame = self._zstd.ZstdDecompressor()
-        self._is_compressed: bool | None = None
+        self._is_compressed = is_compressed
         self.error: BaseException | None = None
 
     def read(self, size: int) -> bytes:
@@ -221,8 +223,6 @@ class _Streams:
             return b""
 
     def write(self, data: bytes) -> int:
-        if self._is_compressed is None:
-            self._is_compressed = format_of(data) == "zstd"
         try:
             if self.error is None:
                 (self._decompress if self._is_compressed else self._write)(data)

@@ -1,8 +1,10 @@
-"""Recognize databases, compressed files and archives by their first bytes."""
+"""Recognize databases, compressed files and archives by their first bytes.
+
+This is for the user's files. The format of a file that Requorum wrote follows from its manifest or its name.
+"""
 
 DATABASE = "bbolt"
 FORMATS = (
-    (DATABASE, 16, bytes.fromhex("edda0ced")),
     ("zip", 0, b"PK\x03\x04"),
     ("gzip", 0, b"\x1f\x8b"),
     ("xz", 0, b"\xfd7zXZ\0"),
@@ -10,8 +12,13 @@ FORMATS = (
     ("zstd", 0, bytes.fromhex("28b52ffd")),
     ("zstd", 0, bytes.fromhex("502a4d18")),  # pzstd begins with a skippable frame
     ("tar", 257, b"ustar"),
+    (DATABASE, 16, bytes.fromhex("edda0ced")),
 )
-"""Each format, with the offset and the value of its magic number."""
+"""Each format, with the offset and the value of its magic number. The first match counts.
+
+A compressor copies the bytes that it cannot shrink, so its output can have the magic number of its content, even at the
+same offset. Each format therefore comes before those that it may contain.
+"""
 MAGIC_BYTES = max(at + len(magic) for _, at, magic in FORMATS)
 ZSTD = "compression.zstd"
 DECOMPRESSORS = {"gzip": "gzip", "xz": "lzma", "bzip2": "bz2", "zstd": ZSTD}

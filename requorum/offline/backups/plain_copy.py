@@ -13,7 +13,7 @@ from pathlib import Path
 from typing import IO, Any
 
 from requorum.common import progress
-from requorum.common.parsing.backup_names import MANIFEST, SNAPSHOT
+from requorum.common.parsing.backup_names import ENCRYPTED, MANIFEST, SNAPSHOT
 from requorum.common.parsing.location import Location
 from requorum.common.parsing.utf8 import printable
 from requorum.common.problems import Problem
@@ -58,24 +58,37 @@ def copy_from_backup(backup: Backup, name: str, to: Path, identities: Sequence[P
         damage = backup.damage(stored, hashes=False, raises=True)
     if damage:
         raise SnapshotError(Problem("snapshot-damaged", "", damage[0], ANOTHER_COPY))
-    require_within_limit(str(backup.location / stored), manifest.contents[name].size)
-    copy_plain(backup.folder, stored, to, identities, recipients=manifest.recipients)
-
-
-def copy_plain(
-    folder: Folder, name: str, to: Path, identities: Sequence[Path], *, label: str = "", recipients: Sequence[str] = ()
-) -> None:
-    """Write a file to `to`, and decrypt it if it is encrypted. `recipients` help the operator to find the key."""
-    label = label or str(folder.location / name)
-    with reading(label):
-        size, stream = folder.size(name), folder.open(name)
-    with stream, to.open("wb") as file, progress.task("Read the backup", total=size) as task:
-        require_within_limit(label, size)
-        source = io.BufferedReader(_Source(stream, label, task), _BLOCK)
-        if source.peek().startswith(AGE_MAGIC):
-            _decrypt(source, file, label, identities, recipients)
+    label = str(backup.location / stored)
+    require_within_limit(label, manifest.contents[name].size)
+    with _open_source(backup.folder, stored, label) as source, to.open("wb") as file:
+        if manifest.is_encrypted:
+            _decrypt(source, file, label, identities, is_compressed=True, recipients=manifest.recipients)
         else:
             shutil.copyfileobj(source, file, _BLOCK)
+
+
+def copy_plain(folder: Folder, name: str, to: Path, identities: Sequence[Path], *, label: str = "") -> None:
+    """Write a file without a manifest to `to`, and decrypt it if it is encrypted.
+
+    A file that is named like those that Requorum encrypts is also decompressed. Any other may still be packed afterwards.
+    `label` is the file's original path, if `name` is that of a temporary copy.
+    """
+    label = label or str(folder.location / name)
+    with _open_source(folder, name, label) as source, to.open("wb") as file:
+        if source.peek().startswith(AGE_MAGIC):
+            _decrypt(source, file, label, identities, is_compressed=label.endswith(ENCRYPTED))
+        else:
+            shutil.copyfileobj(source, file, _BLOCK)
+
+
+@contextmanager
+def _open_source(folder: Folder, name: str, label: str) -> Iterator[io.BufferedReader]:
+    with reading(label):
+        size = folder.size(name)
+        stream = folder.open(name)
+    with stream, progress.task("Read the backup", total=size) as task:
+        require_within_limit(label, size)
+        yield io.BufferedReader(_Source(stream, label, task), _BLOCK)
 
 
 class _Source(io.RawIOBase):
@@ -95,13 +108,23 @@ class _Source(io.RawIOBase):
         return len(data)
 
 
-def _decrypt(source: IO[bytes], file: IO[bytes], label: str, keys: Sequence[Path], recipients: Sequence[str]) -> None:
+def _decrypt(
+    source: IO[bytes],
+    file: IO[bytes],
+    label: str,
+    keys: Sequence[Path],
+    *,
+    is_compressed: bool,
+    recipients: Sequence[str] = (),
+) -> None:
+    """Write the plain content to `file`. `recipients` help the operator to find the key."""
+
     def write(data: bytes) -> None:
         require_within_limit(label, file.tell() + len(data))
         file.write(data)
 
     try:
-        decrypt(source, write, load_identities(keys))
+        decrypt(source, write, load_identities(keys), is_compressed=is_compressed)
     except DamagedError as error:
         raise SnapshotError(Problem("snapshot-damaged", "", f"{label} is damaged: {error}.", ANOTHER_COPY)) from None
     except IdentityError as error:

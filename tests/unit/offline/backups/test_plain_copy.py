@@ -71,8 +71,9 @@ def test_a_backup_is_decrypted_with_any_key_of_a_file(encrypted: Path, tmp_path:
 def test_a_lone_file_is_decrypted_with_an_ssh_key(tmp_path: Path) -> None:
     needs.require_program("ssh-keygen")
     subprocess.run(["ssh-keygen", "-qt", "ed25519", "-N", "", "-f", key := tmp_path / "id"], check=True)
-    for content in (GOOD, compress(GOOD[:999]) + compress(GOOD[999:])):
-        file = write(tmp_path / STORED, encrypt(content, (tmp_path / "id.pub").read_text().strip()))
+    frames = compress(GOOD[:999]) + compress(GOOD[999:])
+    for name, content in (("own.age", GOOD), ("own.age", frames), (STORED, frames)):
+        file = write(tmp_path / name, encrypt(content, (tmp_path / "id.pub").read_text().strip()))
         assert read(file, key)[1] == ()
     subprocess.run(["ssh-keygen", "-qpa1", "-N", "passphrase", "-f", key], check=True)
     assert "has a passphrase" in read(file, key)[1][0].summary
@@ -164,7 +165,9 @@ def test_a_key_file_from_windows_decrypts_or_names_its_fault(recipient: str, tmp
     text = f"# Zürich\n{key.read_text()}"
     key.write_text(text, encoding="utf-16", newline="\r\n")
     plain = io.BytesIO()
-    encryption.decrypt(io.BytesIO(encrypt(b"short", recipient)), plain.write, encryption.load_identities([key]))
+    encryption.decrypt(
+        io.BytesIO(encrypt(b"short", recipient)), plain.write, encryption.load_identities([key]), is_compressed=False
+    )
     assert plain.getvalue() == b"short"
     key.write_text(text, encoding="latin-1")
     with pytest.raises(encryption.IdentityError, match="line 1 has a byte that is not UTF-8; save the file as UTF-8"):
@@ -174,7 +177,7 @@ def test_a_key_file_from_windows_decrypts_or_names_its_fault(recipient: str, tmp
 def test_a_full_disk_is_not_reported_as_damage(recipient: str, tmp_path: Path) -> None:
     identities = encryption.load_identities([tmp_path / "key"])
     with open("/dev/full", "wb", buffering=0) as full, pytest.raises(OSError, match="No space"):
-        encryption.decrypt(io.BytesIO(encrypt(b"short", recipient)), full.write, identities)
+        encryption.decrypt(io.BytesIO(encrypt(b"short", recipient)), full.write, identities, is_compressed=False)
 
 
 def test_a_killed_process_group_leaves_no_temporary_data(tmp_path: Path) -> None:
