@@ -120,6 +120,39 @@ def test_an_encrypted_backup_has_that_key_and_names_a_kms(world: World, provider
     assert ["KMS" in need for need in world.backups[0].manifest.needs] == ([True] if provider == "kms" else [])
 
 
+@pytest.mark.parametrize("is_encrypted", [False, True])
+def test_every_file_that_a_manifest_names_is_saved_or_listed(world: World, is_encrypted: bool) -> None:
+    pki = install(world, name(0))
+    harmless = {"audit.yaml", "scheduler.yaml", "admission.yaml", "sni.crt", "sni.key"}
+    secret = {"cloud.conf", "tokens.csv", "plugin.yaml", "mounted.conf"}
+    for file_name in (*harmless, *secret, "audit.log"):
+        (pki / file_name).write_text(file_name)
+    (pki / "admission.yaml").write_text("plugins:\n- name: PodSecurity\n  path: plugin.yaml\n#  path: old.yaml\n")
+    flags = [
+        *("--audit-policy-file=/certs/audit.yaml", "--audit-log-path=/certs/audit.log", "--cert-dir=/certs"),
+        *("--config", "/certs/scheduler.yaml", "--admission-control-config-file=/certs/admission.yaml"),
+        *("--tls-sni-cert-key=/certs/sni.crt,/certs/sni.key:example.com", "--cloud-config=/certs/cloud.conf"),
+        *("--token-auth-file=/certs/tokens.csv", "--oidc-ca-file=/certs/gone.crt", "--new-flag=/in/the/image"),
+    ]
+    mounts = [{"name": "pki", "mountPath": "/certs"}, {"name": "file", "mountPath": "/etc/mounted"}]
+    spec = {
+        "containers": [{"command": ["kube-scheduler", *flags], "volumeMounts": mounts}],
+        "volumes": [
+            {"name": "pki", "hostPath": {"path": str(pki)}},
+            {"name": "file", "hostPath": {"path": str(pki / "mounted.conf")}},
+        ],
+    }
+    Path(f"{world.root}/{name(0)}{KUBEADM.directory}/kube-scheduler.yaml").write_text(yaml.safe_dump({"spec": spec}))
+
+    key = world.root / "key"
+    assert world.back_up(*(["--encrypt-to", new_key(key)] if is_encrypted else [])) == 0
+    files = saved(world, name(0), key).keys() - {"etcd.conf", "kube-scheduler.yaml", *PKI, *MANIFESTS}
+    listed = {Path(need.split()[1].rstrip(".,")).name for need in world.backups[0].manifest.needs}
+    secret.add("at-rest.yaml")
+    assert files == (harmless | secret if is_encrypted else harmless)
+    assert listed == ({"gone.crt"} if is_encrypted else {"gone.crt", *secret})
+
+
 def test_an_external_ca_is_named(world: World) -> None:
     pki = install(world, name(0))
     (pki / "ca.key").unlink()
