@@ -15,7 +15,8 @@ from typing import TYPE_CHECKING, cast
 from requorum.cli import results
 from requorum.cli.cluster import FAILED, count_of, load_cluster, remember_request, require_inventory, warn
 from requorum.cli.json_output import Document
-from requorum.cli.parser import USAGE_ERROR, Parser, metrics_file
+from requorum.cli.parser import USAGE_ERROR, Parser, metrics_file, path_argument
+lazy from requorum.run.copies import encrypt_leftovers
 
 if TYPE_CHECKING:
     from requorum.inventory import Inventory
@@ -80,13 +81,22 @@ def _run_one(args: argparse.Namespace, task: Task, entries: list[Entry]) -> int:
     if inventory is None:
         return USAGE_ERROR
     if not args.prometheus:
-        return task.run(args, inventory)  # An entry would need pytest, which is slow to import.
+        return _run_task(args, task, inventory)  # An entry would need pytest, which is slow to import.
     from requorum.plugin.fleet.entries import Entry, Findings
 
     entry = Entry(str(args.inventory[0]), inventory, findings=Findings(document=args.document))
     entries.append(entry)
-    entry.exit = task.run(args, inventory)
+    entry.exit = _run_task(args, task, inventory)
     return entry.exit
+
+
+def _run_task(args: argparse.Namespace, task: Task, inventory: Inventory) -> int:
+    """Encrypt what a killed run has left, as every command for a cluster does, and run the task."""
+    if inventory.backup.encrypt_to:
+        reports = path_argument(getattr(args, "reports", None) or "reports")  # `backup` has no such option.
+        if leftovers := encrypt_leftovers(reports / inventory.cluster, inventory):
+            warn("copies", leftovers)
+    return task.run(args, inventory)
 
 
 def _run_several(args: argparse.Namespace, task: Task, entries: list[Entry]) -> int:
@@ -153,7 +163,7 @@ def _run_in_child(args: argparse.Namespace, task: Task, entry: Entry, folder: Pa
     args.document = {}
     remember_request(args)
     try:
-        return task.run(args, cast("Inventory", entry.inventory))  # An entry without one has no job.
+        return _run_task(args, task, cast("Inventory", entry.inventory))  # An entry without one has no job.
     finally:
         signals.ignore()
         with suppress(OSError):

@@ -86,7 +86,10 @@ def run(args: argparse.Namespace) -> int:
             "A PATH is tested on one cluster. Give one inventory, or omit PATH to test each newest backup."
         )
     if isinstance(args.directory, Path) and not os.path.exists(args.directory):
-        args.directory = locate(args.directory)  # A run's records call a fetched copy `backup/NAME`.
+        try:
+            args.directory = locate(args.directory)  # A run's records call a fetched copy `backup/NAME`.
+        except OSError as error:
+            args.parser.error(f"{error.filename} cannot be read: {error.strerror}.")
     if not isinstance(args.directory, Path) or is_backup(args.directory):
         return _verify_data(args, "backup")
     if os.path.exists(args.directory) and not os.path.isdir(args.directory):

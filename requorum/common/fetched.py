@@ -2,15 +2,18 @@
 
 They have etcd's data and private keys, so they lie with the backups, and the run's directory only says where. The journal and
 the seal call each one `backup/NAME`, which is where releases up to 0.9.0 have kept it.
+
+The functions that read raise OSError for what they cannot read, so that it is not taken for absent.
 """
 
 import json
 import os
-from collections.abc import Sequence
-from contextlib import suppress
+import stat
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
+from requorum.common.files import is_directory, is_present, list_directory
 from requorum.common.parsing.backup_names import ENCRYPTED, GITIGNORE
 
 FETCHED = "backup"
@@ -65,26 +68,24 @@ def read_places(run: Path) -> CopyPlaces | None:
 
 def find_directories(run: Path) -> list[Path]:
     """Return the directories on this machine that have a run's copies, the final one first."""
-    if os.path.isdir(run / FETCHED):
+    if is_directory(run / FETCHED):
         return [run / FETCHED]
     places = read_places(run)
     if places is None:
         return []
     candidates = [places.final, places.working]
     match _read_pointer(run):
-        case {"relative": [str(final), str(working)]} if not any(map(os.path.isdir, candidates)):
+        case {"relative": [str(final), str(working)]} if not any(map(is_directory, candidates)):
             candidates = [Path(os.path.normpath(run.absolute() / path)) for path in (final, working)]
-    return [path for path in dict.fromkeys(candidates) if _is_place(path) and os.path.isdir(path)]
+    return [path for path in dict.fromkeys(candidates) if _is_place(path) and is_directory(path)]
 
 
 def list_copies(directories: Sequence[Path]) -> dict[str, Path]:
-    """Return everything in these directories by its name in a run's records. What cannot be listed is left out."""
+    """Return everything in these directories by its name in a run's records."""
     copies = {}
     for directory in directories:
-        for parent, folders, files in os.walk(directory):
-            for name in (*folders, *files):
-                path = Path(parent, name)
-                copies[f"{FETCHED}/{path.relative_to(directory)}"] = path
+        for path in _walk(directory):
+            copies[f"{FETCHED}/{path.relative_to(directory)}"] = path
     return copies
 
 
@@ -93,7 +94,7 @@ def locate(path: Path) -> Path:
 
     A run's directory stands for its copies, and `backup/NAME` in it for one of them. A copy may have been encrypted since.
     """
-    if read_places(path):
+    if path.is_dir() and read_places(path):  # If the path itself is unreadable, its reader says so.
         return next(iter(find_directories(path)), path)
     candidates = [path]
     for inner in (path, *path.parents):
@@ -113,11 +114,21 @@ def hide_from_git(directory: Path) -> None:
     (directory / GITIGNORE).write_text("*\n", encoding="ascii")
 
 
+def _walk(directory: Path) -> Iterator[Path]:
+    for path in list_directory(directory):
+        yield path
+        if stat.S_ISDIR(path.lstat().st_mode):
+            yield from _walk(path)
+
+
 def _read_pointer(run: Path) -> object:
-    with suppress(OSError, ValueError, RecursionError):
-        if (run / POINTER).is_file():  # Reading a named pipe would block.
-            return json.loads((run / POINTER).read_bytes())
-    return None
+    pointer = run / POINTER
+    if not is_present(pointer) or not pointer.is_file():  # Reading a named pipe would block.
+        return None
+    try:
+        return json.loads(pointer.read_bytes())
+    except ValueError, RecursionError:
+        return None
 
 
 def _is_place(path: Path) -> bool:

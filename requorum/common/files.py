@@ -4,6 +4,7 @@ import errno
 import hashlib
 import io
 import os
+import stat
 import sys
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
@@ -65,6 +66,19 @@ def is_present(path: Path) -> bool:
     except FileNotFoundError, NotADirectoryError:
         return False
     return True
+
+
+def is_directory(path: Path) -> bool:
+    """Return whether a path is a directory. Unlike `Path.is_dir`, this raises OSError if access is denied or fails."""
+    return is_present(path) and stat.S_ISDIR(path.stat().st_mode)
+
+
+def list_directory(directory: Path) -> list[Path]:
+    """Return a directory's entries by name; none if it does not exist. Unlike `Path.glob`, this raises any other OSError."""
+    try:
+        return sorted(directory.iterdir())
+    except FileNotFoundError, NotADirectoryError:
+        return []
 
 
 def sync_directory(directory: Path) -> None:

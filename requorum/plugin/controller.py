@@ -60,7 +60,7 @@ from requorum.plugin.steps.failure import failure_block
 from requorum.remote import RemoteError
 from requorum.remote.control_lock import LockedError
 from requorum.run.base_run import BaseRun
-from requorum.run.copies import settle_copies
+from requorum.run.copies import encrypt_leftovers, settle_copies
 from requorum.run.description import Description
 from requorum.run.diagnosis import SETTLE_SECONDS, Diagnosis
 from requorum.run.lock import take_lock
@@ -171,6 +171,13 @@ class Controller(StepRunner):
         if may_change:
             take_lock(run, seconds=LOCK_SECONDS)
             self._evidence.render_killed_runs()
+        if not self._config.option.collectonly:
+            # This precedes the survey, whose advice may name those copies, and has to know whether they need a key.
+            leftovers = encrypt_leftovers(
+                run.folder.parent, run.inventory, has_lock=may_change, in_use=run.request.restore
+            )
+            if leftovers:
+                self._write(labelled("copies", leftovers), "warning")
         if self._config.option.collectonly:
             surveyed = "pods" if run.inventory.kind == "statefulset" else "hosts"
             self._write(f"With an inventory, --collect-only surveys the {surveyed} to choose the steps.")
@@ -309,8 +316,6 @@ class Controller(StepRunner):
         if self.run.changes and self.run.acts:
             should_serve = self._procedure.must_end_serving and not session.testsfailed
             final = None if self._stopped else self._final_diagnosis(wait_for_election=should_serve)
-        if self.run.changes:
-            self._copies = self._settle_copies(is_finished=not (self._stopped or session.exitstatus))
         stopped_in = [report.nodeid for report in self._cut_short or self._failed]
         site_steps = self.sites.name_steps(stopped_in) if self.sites else ()
         leader = cast(barriers.Barriers, self._config.pluginmanager.get_plugin(barriers.NAME))
@@ -320,10 +325,15 @@ class Controller(StepRunner):
         if session.exitstatus in (pytest.ExitCode.OK, pytest.ExitCode.TESTS_FAILED, pytest.ExitCode.INTERRUPTED):
             session.exitstatus = code
 
-    def _settle_copies(self, *, is_finished: bool) -> str:
-        """Encrypt the fetched copies if that is due, and return where they are."""
+    def _settle_copies(self) -> str:
+        """Encrypt the fetched copies if the inventory has recipients, and return where they are."""
+        run = self.run
         try:
-            return settle_copies(self.run.folder, self.run.inventory, is_finished=is_finished)
+            own = settle_copies(run.folder, run.inventory)
+            if not (run.lock and run.acts and run.request.restore):
+                return own
+            # The restore may have read the copies of a killed run, which were spared for it.
+            return "\n".join(filter(None, [own, encrypt_leftovers(run.folder.parent, run.inventory, has_lock=True)]))
         except KeyboardInterrupt:
             self.interrupt()
             return "The fetched copies may not all be encrypted. To finish that, run the same command again."
@@ -398,6 +408,7 @@ class Controller(StepRunner):
 
     def _end(self, final: Diagnosis | None, *, refused: str = "", status: int = 0) -> int:
         """Write the last record and the reports, and seal the run. Return the exit code."""
+        self._copies = self._settle_copies()
         signals.ignore()
         self.run.journal.refuse_other_threads()  # A late record, of a probe for example, would break the seal.
         self._has_ended = True

@@ -101,7 +101,10 @@ def seal_of(directory: Path, signer: str) -> Seal:
     It includes the fetched copies. Unless they are encrypted, they are not read: the journal has their hashes, or the hash
     of the checksum file that lists them.
     """
-    copies = list_copies(find_directories(directory))
+    try:
+        copies = list_copies(find_directories(directory))
+    except OSError:  # Their disk may fail, which must not cost the seal. The hashes in the journal are still sealed.
+        copies = {}
     cluster, run, head, records, known = "", "", START, 0, {}
     for entry in Journal(directory / JOURNAL).entries():
         head, records = entry.hash, entry.number

@@ -219,7 +219,11 @@ def _compare(directory: Path, names: set[str], expected: Mapping[str, str], veri
     # A stored run can have its copies in its own directory. They may be left out, but only as a whole.
     has_own_copies = FETCHED in names
     if not has_own_copies:
-        paths |= list_copies(find_directories(directory))
+        try:
+            paths |= list_copies(find_directories(directory))
+        except OSError as error:
+            verification.unchecked.append(f"The fetched copies cannot be read: {error.filename}: {error.strerror}.")
+            expected = {name: digest for name, digest in expected.items() if not name.startswith(f"{FETCHED}/")}
     for name, recorded in sorted(expected.items()):
         if name not in paths:
             if recorded == DIRECTORY:  # Its files are listed, and many ways of copying drop empty directories.

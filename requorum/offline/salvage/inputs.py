@@ -12,13 +12,13 @@ from pathlib import Path
 from typing import Literal
 
 from requorum.common.fetched import locate
-from requorum.common.files import is_present
+from requorum.common.files import is_present, list_directory
 from requorum.common.parsing.backup_names import ENCRYPTED, MANIFEST
 from requorum.common.parsing.utf8 import printable
 from requorum.common.problems import Problem
 from requorum.offline.backups.database_file import FileImage, has_checksum
 from requorum.offline.backups.plain_copy import reading
-from requorum.offline.backups.snapshot_file import SnapshotError
+from requorum.offline.backups.snapshot_file import SnapshotError, unreadable
 from requorum.offline.salvage.input_files import MEMBER_PARTS, File, Search, Stamp, refusal, require_idle
 
 Kind = Literal["member", "database", "snapshot", "backup"]
@@ -70,7 +70,7 @@ def open_inputs(paths: Sequence[Path], identities: Sequence[Path] = ()) -> Itera
     with closing(ExitStack()) as cleanup:  # `temp_directory` must not take the caller's OSError for a full disk
         directory, numbers = cache(lambda: _make_directory(cleanup)), count()
         try:
-            inputs = _collect(list(map(locate, paths)), Search(identities, lambda: directory() / str(next(numbers))))
+            inputs = _collect(list(map(_locate, paths)), Search(identities, lambda: directory() / str(next(numbers))))
         except OSError as error:
             raise _no_space(error.strerror) from None
         yield inputs
@@ -165,7 +165,18 @@ def _widen(given: Path) -> list[Path]:
         folder = path.parent if path.is_file() and file.is_of_member else path
         if folder.name in ("snap", "wal") and folder.is_dir():
             return [part for name in ("snap", "wal") if os.path.lexists(part := folder.with_name(name))]
-    return sorted({given, *given.parent.glob("*-*.wal")}) if file.is_segment else [given]
+    if not file.is_segment:
+        return [given]
+    with reading(str(given.parent)):
+        siblings = [path for path in list_directory(given.parent) if path.match("*-*.wal")]
+    return sorted({given, *siblings})
+
+
+def _locate(path: Path) -> Path:
+    try:
+        return locate(path)
+    except OSError as error:
+        raise unreadable(str(error.filename or path), error) from None
 
 
 def _group(files: list[File]) -> list[_Group]:

@@ -15,7 +15,7 @@ from types import ModuleType
 
 import pytest
 
-from requorum.common.files import is_present
+from requorum.common.files import is_directory, is_present
 from requorum.plugin.site.errors import SITE_ERRORS, SiteError, describe_error, is_site_file, locate_error
 from requorum.plugin.site.names import CONFTEST, StepName, is_file_named, without_separators
 from requorum.plugin.site.placement import Shipped, is_plain
@@ -130,8 +130,9 @@ def load_sites(config: pytest.Config, roots: Sequence[Path], shipped: Shipped, s
         files: list[Path] = []
         fault = ""
         try:
-            if is_present(part) and part.is_dir():
-                files = [*root.glob(CONFTEST), *_python_files(part)]
+            if _is_folder(part):
+                conftests = [root / CONFTEST] if os.path.lexists(root / CONFTEST) else []
+                files = [*conftests, *_python_files(part)]
             elif {"checks", "runbook"}.isdisjoint(os.listdir(root)):
                 fault = f"{root}, which the inventory's `steps` names, contains neither runbook/ nor checks/."
             else:
@@ -156,8 +157,15 @@ def _python_files(directory: Path) -> Iterator[Path]:
     paths = sorted(directory / name for name in os.listdir(directory) if not name.startswith("."))
     yield from sorted((path for path in paths if path.suffix == ".py"), key=lambda path: path.name != CONFTEST)
     for path in paths:
-        if path.is_dir() and not (path / "pyvenv.cfg").exists():
+        if _is_folder(path) and not is_present(path / "pyvenv.cfg"):
             yield from _python_files(path)
+
+
+def _is_folder(path: Path) -> bool:
+    """Return whether a path is a directory. Raises OSError if that is unknown, because it may contain steps."""
+    if path.is_symlink() and not path.suffix:
+        path.stat()  # It may lead to a file system that is not mounted.
+    return is_directory(path)
 
 
 def _is_test_file(file: Path) -> bool:

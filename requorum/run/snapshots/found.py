@@ -44,8 +44,6 @@ class FoundSnapshot:
     """It is the backup of a cluster that had lost its data, so its revision does not make it newer."""
     is_doubted: bool = False
     """Its manifest records a doubt about its data."""
-    is_doubted: bool = False
-    """Its manifest records a doubt about its data."""
     may_be_foreign: bool = False
     """Nothing shows whose it is: it has no manifest, and any cluster with loopback peer URLs can have its IDs."""
     state: State | None = field(default=None, compare=False, repr=False)
@@ -186,7 +184,6 @@ def describe_snapshot(snapshot: FoundSnapshot) -> str:
     ]
     details += [] if snapshot.has_checksum else ["a copy without a checksum"]
     details += ["encrypted"] if snapshot.is_encrypted else []
-    details += ["its data may be wrong"] if snapshot.is_doubted else []
     details += ["taken after the cluster had lost its data"] if snapshot.is_after_loss else []
     details += ["its data is not verified, and may be wrong"] if snapshot.is_doubted else []
     details += ["of an unknown cluster, as its peer URL is a loopback address"] if snapshot.may_be_foreign else []

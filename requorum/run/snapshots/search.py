@@ -7,17 +7,19 @@ import posixpath
 import re
 import shlex
 import time
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor, wait
-from contextlib import suppress
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass, replace
 from fnmatch import fnmatchcase
 from functools import cache
 from pathlib import Path
+from stat import S_ISDIR, S_ISREG
 
 from requorum.common.fetched import RUNS, add_encrypted_suffix, find_directories
+from requorum.common.files import is_present, list_directory
 from requorum.common.parsing.backup_names import MANIFEST, NEWEST_COPY, SNAPSHOT
-from requorum.common.parsing.location import S3Url
+from requorum.common.parsing.location import Location, S3Url
 from requorum.common.parsing.urls import host_of
 from requorum.common.shell import call, shell_script
 from requorum.common.threads import start_daemon
@@ -46,8 +48,10 @@ _NEWEST_IN_BUCKET = 48
 _DEPTH = 5
 NEWEST = 200
 """How many of the most recently modified files are opened."""
+_LOST_AND_FOUND = "lost+found"
+"""Only root can read it, and it has no snapshot by name."""
 IGNORED = (
-    "*.part", "etcd-scratch-*", "requorum-backup.*", f"{UPLOAD_PREFIX}*",
+    _LOST_AND_FOUND, "*.part", "etcd-scratch-*", "requorum-backup.*", f"{UPLOAD_PREFIX}*",
     "*.crt", "*.key", "*.pem", "*.wal", "*.conf", "*.yaml", "*.json", "*-config.tar.gz",
 )  # fmt: skip
 """What is incomplete or only a working copy, and the many other files of a backup."""
@@ -64,14 +68,16 @@ def search_bucket(inventory: Inventory) -> tuple[list[FoundSnapshot], str]:
 
 @cache
 def _search_bucket(url: S3Url, cluster: str) -> tuple[list[FoundSnapshot], str]:
-    def read() -> list[Backup]:
-        newest = open_backups(url, cluster, quick=True).backups(_NEWEST_IN_BUCKET)
-        return [backup for backup in newest if backup.has_whole_snapshot()]
+    def read() -> list[FoundSnapshot]:
+        unread: dict[str, OSError] = {}
+        newest = open_backups(url, cluster, quick=True).backups(_NEWEST_IN_BUCKET, unread)
+        whole = [describe_backup(backup) for backup in newest if backup.has_whole_snapshot()]
+        return [*whole, *_describe_unread(url, unread)]
 
     listed = start_daemon(read, name="requorum-bucket")
     try:
         if wait([listed], BUCKET_SECONDS).done:
-            return list(map(describe_backup, listed.result())), ""
+            return listed.result(), ""
         reason = f"there was no response within {BUCKET_SECONDS} s. `--restore {url}` waits longer, and lists them."
     except StoreError as error:
         reason = f"{error.strerror}. {error.advice}"
@@ -96,25 +102,30 @@ def search_backups(inventory: Inventory, remotes: Iterable[Remote], runs: Path) 
 
 
 def search_host(remote: Remote, directory: str, depth: int = _DEPTH) -> list[FoundSnapshot]:
-    """Return the snapshots below a directory on a host; none if the host does not respond."""
+    """Return the snapshots below a directory on a host, and the directory itself if it was not searched completely."""
+    place = f"{remote.name}:{directory}"
     try:
-        output = remote.run(harmless(_search_command(directory, depth)), seconds=20).stdout
-        rows = (line.split(" ", 3) for line in output.split("\n") if line)
+        result = remote.run(harmless(_search_command(directory, depth)), seconds=20)
+        rows = (line.split(" ", 3) for line in result.stdout.split("\n") if line)
         files = [
             SnapshotFile(path, int(size), float(age), file_format != DATABASE) for age, size, file_format, path in rows
         ]
     except RemoteError, ValueError:  # the refusal matters more than this list
-        return []
-    return _read_all(files, remote, time.monotonic() + READ_SECONDS)
+        return [FoundSnapshot.unopened(place, "the host gave no usable response")]
+    snapshots = _read_all(files, remote, time.monotonic() + READ_SECONDS)
+    if result.exit != 0:
+        snapshots.append(FoundSnapshot.unopened(place, "a part of it is unreadable, or too slow"))
+    return snapshots
 
 
 def search_control_node(directory: Path, cluster: str, depth: int = _DEPTH) -> list[FoundSnapshot]:
-    """Return the cluster's backups in a local directory, and the other snapshots below it."""
-    files = _identify(_walk(directory, depth, time.monotonic() + READ_SECONDS))
-    snapshots = _read_all(files, None, time.monotonic() + READ_SECONDS)
-    with suppress(OSError):
-        snapshots += _in_backups(directory, cluster)
-    return snapshots
+    """Return the cluster's backups in a local directory, the other snapshots below it, and what cannot be read there."""
+    unopened: list[FoundSnapshot] = []
+    paths = _walk(directory, depth, time.monotonic() + READ_SECONDS, unopened)
+    snapshots = _read_all(_identify(paths, unopened), None, time.monotonic() + READ_SECONDS)
+    with _noting_fault(directory, unopened):
+        snapshots += _in_backups(directory, cluster, unopened)
+    return [*snapshots, *dict.fromkeys(unopened)]
 
 
 def find_skipped(directory: str, only: str, remote: Remote | None = None) -> list[str]:
@@ -124,7 +135,7 @@ def find_skipped(directory: str, only: str, remote: Remote | None = None) -> lis
         output = remote.run(harmless(command), seconds=20).stdout
         files = {line[1:]: line[0] == "r" for line in output.split("\n") if line and line[1:] != only}
     else:
-        paths = _walk(Path(directory), _DEPTH, time.monotonic() + READ_SECONDS)
+        paths = _walk(Path(directory), _DEPTH, time.monotonic() + READ_SECONDS, [])
         files = {str(path): os.access(path, os.R_OK) for path in paths if not path.samefile(only)}
     return sorted(path for path, is_readable in files.items() if not is_readable or _is_named_like_snapshot(path, only))
 
@@ -134,26 +145,34 @@ def search_runs(*parents: Path) -> list[FoundSnapshot]:
 
     Each of `parents` contains the directories of runs, or those of their copies. Either may have outlived the other.
     """
+    unopened: list[FoundSnapshot] = []
     directories = set()
     for parent in parents:
-        for child in _children(parent):
-            directories.update([child.absolute()] if parent.parent.name == RUNS else find_directories(child))
+        for child in _children(parent, unopened):
+            with _noting_fault(child, unopened):
+                directories.update([child.absolute()] if parent.parent.name == RUNS else find_directories(child))
     deadline = time.monotonic() + READ_SECONDS
-    newest_first = sorted(directories, reverse=True)
-    snapshots = [_read_newest_copy(path, deadline) or _recall_newest_copy(path) for path in newest_first]
-    return list(filter(None, snapshots))
+    snapshots = []
+    for path in sorted(directories, reverse=True):
+        with _noting_fault(path, unopened):
+            if newest := _read_newest_copy(path, deadline, unopened) or _recall_newest_copy(path):
+                snapshots.append(newest)
+    return [*snapshots, *dict.fromkeys(unopened)]
 
 
 def list_archives(directories: Sequence[Path]) -> list[Path]:
-    """Return the archives with v3 data among a run's copies. One that is also there unencrypted is listed once."""
-    archives = [path for directory in directories for path in _children(directory) if is_archive(path)]
+    """Return the archives with v3 data among a run's copies. One that is also there unencrypted is listed once.
+
+    Raises OSError.
+    """
+    archives = [path for directory in directories for path in list_directory(directory) if is_archive(path)]
     twins = {add_encrypted_suffix(path).name for path in archives}
     return sorted(path for path in archives if path.name not in twins)
 
 
 def record_newest_copy(directory: Path, to: Path) -> None:
     """Write what a search would find among a run's copies into the directory of the encrypted ones. Raises OSError."""
-    newest = _read_newest_copy(directory, time.monotonic() + READ_SECONDS)
+    newest = _read_newest_copy(directory, time.monotonic() + READ_SECONDS, [])
     if newest is None or (to / NEWEST_COPY).exists():  # An interrupted attempt may have seen more of them.
         return
     fields = {name: getattr(newest, name) for name in ("size", "has_checksum", "revision", "consistent_index")}
@@ -161,8 +180,8 @@ def record_newest_copy(directory: Path, to: Path) -> None:
     (to / NEWEST_COPY).write_text(json.dumps(fields), encoding="ascii")
 
 
-def _read_newest_copy(directory: Path, deadline: float) -> FoundSnapshot | None:
-    read = _read_all(_identify(newest_candidates(list_archives([directory]))), None, deadline)
+def _read_newest_copy(directory: Path, deadline: float, unopened: list[FoundSnapshot]) -> FoundSnapshot | None:
+    read = _read_all(_identify(newest_candidates(list_archives([directory])), unopened), None, deadline)
     if not read:
         return None
     newest = max(read, key=lambda snapshot: (snapshot.revision or 0, snapshot.has_checksum))
@@ -177,7 +196,7 @@ def _recall_newest_copy(directory: Path) -> FoundSnapshot | None:
         age = time.time() - fields.pop("modified_at")
         member_ids = frozenset(fields.pop("member_ids"))
         return FoundSnapshot(str(directory), age, member_ids=member_ids, is_encrypted=True, **fields)
-    except OSError, ValueError, TypeError, KeyError, AttributeError:
+    except FileNotFoundError, ValueError, TypeError, KeyError, AttributeError:
         return None
 
 
@@ -194,41 +213,75 @@ def describe_backup(backup: Backup) -> FoundSnapshot:
         consistent_index=manifest.consistent_index,
         is_encrypted=manifest.is_encrypted,
         is_after_loss=bool(manifest.lacks),
+        is_doubted=bool(manifest.doubt),
     )
 
 
-def _in_backups(parent: Path, cluster: str) -> Iterator[FoundSnapshot]:
-    for backup in list_backups(parent, cluster):
-        if not backup.damage(backup.manifest.stored_name(SNAPSHOT), hashes=False):
+def _in_backups(parent: Path, cluster: str, unopened: list[FoundSnapshot]) -> Iterator[FoundSnapshot]:
+    unread: dict[str, OSError] = {}
+    for backup in list_backups(parent, cluster, unread=unread):
+        with _noting_fault(backup.directory, unopened):
+            if not backup.has_whole_snapshot():
+                continue
             snapshot = describe_backup(backup)
             if not snapshot.is_encrypted:
                 with suppress(OSError, DataError):
                     snapshot = _with_summary(snapshot, read_state(None, str(backup.snapshot)), snapshot.size)
             yield snapshot
+    unopened += _describe_unread(parent, unread)
 
 
-def _children(directory: Path) -> list[Path]:
-    with suppress(OSError):  # it may belong to another operator
-        return sorted(directory.iterdir())
+def _describe_unread(location: Location, unread: Mapping[str, OSError]) -> list[FoundSnapshot]:
+    """Describe the backups whose manifests cannot be read."""
+    return [
+        FoundSnapshot.unopened(str(location / name), error.strerror or str(error)) for name, error in unread.items()
+    ]
+
+
+@contextmanager
+def _noting_fault(path: Path, unopened: list[FoundSnapshot]) -> Iterator[None]:
+    """Add a path to `unopened` if the block cannot read it. It may belong to another operator, or its disk may fail."""
+    try:
+        yield
+    except FileNotFoundError:
+        pass  # It was removed since it was listed.
+    except OSError as error:
+        unopened.append(FoundSnapshot.unopened(str(path), error.strerror or str(error)))
+
+
+def _children(directory: Path, unopened: list[FoundSnapshot]) -> list[Path]:
+    with _noting_fault(directory, unopened):
+        return [path for path in list_directory(directory) if path.name != _LOST_AND_FOUND]
     return []
 
 
-def _walk(directory: Path, depth: int, deadline: float) -> Iterator[Path]:
+def _walk(directory: Path, depth: int, deadline: float, unopened: list[FoundSnapshot]) -> Iterator[Path]:
     """Yield the files below a directory, except those of Requorum's backups and runs, which are listed as a whole."""
-    for path in _children(directory) if depth and time.monotonic() < deadline else ():
+    if not depth:
+        return
+    if time.monotonic() > deadline:
+        unopened.append(FoundSnapshot.unopened(str(directory), "the search took too long"))
+        return
+    for path in _children(directory, unopened):
         if path.name == RUNS or any(fnmatchcase(path.name, pattern) for pattern in IGNORED):
             continue
-        if os.path.isfile(path):
-            yield path
-        elif not (os.path.islink(path) or os.path.exists(path / MANIFEST) or list_archives(find_directories(path))):
-            yield from _walk(path, depth - 1, deadline)
+        with _noting_fault(path, unopened):
+            mode = path.stat().st_mode
+            if S_ISREG(mode):
+                yield path
+            elif S_ISDIR(mode) and not path.is_symlink() and not _is_backup_or_run(path):
+                yield from _walk(path, depth - 1, deadline, unopened)
 
 
-def _identify(paths: Iterable[Path]) -> list[SnapshotFile]:
+def _is_backup_or_run(directory: Path) -> bool:
+    return is_present(directory / MANIFEST) or bool(list_archives(find_directories(directory)))
+
+
+def _identify(paths: Iterable[Path], unopened: list[FoundSnapshot]) -> list[SnapshotFile]:
     """Return the most recently modified local files that may contain a snapshot. Links to one file count once."""
     files = {}
     for path in paths:
-        with suppress(OSError), path.open("rb") as file:
+        with _noting_fault(path, unopened), path.open("rb") as file:
             if file_format := format_of(file.read(MAGIC_BYTES)):
                 stat = path.stat()
                 age = time.time() - stat.st_mtime
@@ -302,13 +355,18 @@ def _find(directory: str, depth: int) -> str:
     ignored = " -o ".join(f"-name {shlex.quote(name)}" for name in IGNORED)
     return (
         f"timeout {_FIND_SECONDS} find -H {shlex.quote(directory)} -mindepth 1 -maxdepth {depth} "
+        "-ignore_readdir_race "
         f"\\( {ignored} -o -name $'*\\n*' \\) -prune -o"
     )
 
 
 def _search_command(directory: str, depth: int) -> str:
-    """Return the command that prints each file's age, size, format and path. It goes by content, since names vary."""
+    """Return the command that prints each file's age, size, format and path. It goes by content, since names vary.
+
+    It fails if the directory exists and could not be searched completely.
+    """
     formats = [f"{name}:{at}:{magic.hex()}" for name, at, magic in FORMATS]
     list_files = _find(directory, depth) + r" -type f -printf '%T@ %s %p\n' 2>/dev/null"
     identify = call("identify_newest_files", NEWEST, MAGIC_BYTES, *formats)
-    return f"#: search for snapshots\n{shell_script('run/snapshots/search.sh')}{list_files} | {identify}"
+    judge = call("was_searched", directory) + ' "${PIPESTATUS[0]}"'
+    return f"#: search for snapshots\n{shell_script('run/snapshots/search.sh')}{list_files} | {identify}\n{judge}"

@@ -28,3 +28,11 @@ identify_newest_files() {
         echo "$((now - ${modified%.*})) $size $format $path"
     done
 }
+
+# Succeed if `find` has searched a directory completely, or if that directory does not exist.
+was_searched() {
+    local directory=$1 find_status=$2 error
+    [ "$find_status" != 0 ] || return 0
+    error=$(LC_ALL=C timeout 5 stat -L -- "$directory" 2>&1 > /dev/null)
+    [[ $error == *"No such file or directory"* || $error == *"Not a directory"* ]]
+}

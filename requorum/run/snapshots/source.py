@@ -146,8 +146,8 @@ class SnapshotSource:
 
     def _from_control_node(self) -> Snapshot:
         given = Path(self._text)
-        path = locate(given)
         try:
+            path = locate(given)
             if not is_present(path):
                 raise self._not_found()
             if path.name == MANIFEST or (path.name in _SNAPSHOT_NAMES and _is_backup(path.parent)):
@@ -162,7 +162,7 @@ class SnapshotSource:
             for file in () if is_backup else archives or [path]:
                 file.open("rb").close()
         except OSError as error:
-            raise unreadable(str(error.filename or path), error) from None
+            raise unreadable(str(error.filename or given), error) from None
         if is_backup:
             return self._from_backup(load_backup(LocalFolder(path)))
         if archives:
@@ -240,9 +240,10 @@ class SnapshotSource:
             *search_runs(directory, directory / RUNS / self._cluster),
         ]
         # Requorum adds to its own directories of backups and runs, so one of those must be named even if it is alone.
-        if len(snapshots) == 1 and Path(snapshots[0].source).is_file():
-            _require_none_skipped(str(directory), snapshots[0].source)
-            return Path(snapshots[0].source)
+        opened = [snapshot for snapshot in snapshots if not snapshot.fault]
+        if len(opened) == 1 and Path(opened[0].source).is_file():
+            _require_none_skipped(str(directory), opened[0].source, snapshots)
+            return Path(opened[0].source)
         raise _no_single_snapshot(str(directory), "", snapshots)
 
     def _from_backup(self, backup: Backup) -> Snapshot:
@@ -261,6 +262,8 @@ class SnapshotSource:
         others = [name for name in manifest.files if name != stored]
         damage = backup.damage(*others, hashes=backup.is_local) if others else []
         notes = [f"{text} A restore does not use that file." for text in damage]
+        if manifest.doubt:
+            notes.append(manifest.describe_doubt())
         if manifest.cluster != self._cluster:
             notes.append(
                 f"This is a backup of the cluster {manifest.cluster}, and the inventory describes {self._cluster}."
@@ -324,6 +327,10 @@ def _no_single_snapshot(directory: str, host: str, snapshots: Sequence[FoundSnap
         summary = f"No snapshot and no member's database was found in the directory {directory}."
         return SnapshotError(Problem("snapshot-not-found", host, summary, SOURCES))
     text, best = list_snapshots(snapshots)
+    if all(snapshot.fault for snapshot in snapshots):
+        summary = f"No snapshot could be read in the directory {directory}."
+        remedy = f"{text}\nMake them readable, and run the same command again."
+        return SnapshotError(Problem("snapshot-unreadable", host, summary, remedy))
     summary = f"The directory {directory} is a collection of snapshots or backups, and you must choose one."
     if best and (rival := find_rival(best, snapshots)):
         choice = offer_both(best, rival, _option_for)
@@ -336,9 +343,12 @@ def _option_for(snapshot: FoundSnapshot) -> str:
     return f"--restore {shlex.quote(snapshot.source)}"
 
 
-def _require_none_skipped(directory: str, only: str, remote: Remote | None = None) -> None:
+def _require_none_skipped(
+    directory: str, only: str, searched: Sequence[FoundSnapshot], remote: Remote | None = None
+) -> None:
     """Raise SnapshotError if the only snapshot that was recognized in a directory may not be the newest."""
-    if skipped := find_skipped(directory, only, remote):
+    unopened = [snapshot.source for snapshot in searched if snapshot.fault]
+    if skipped := sorted({*find_skipped(directory, only, remote), *unopened}):
         host, source = (remote.name, f"{remote.name}:{only}") if remote else ("", only)
         names = name_some(list(map(printable, skipped)), _MAX_LISTED)
         summary = f"Files in {directory} that may be newer snapshots are damaged, empty or unreadable: {names}."
@@ -373,10 +383,11 @@ printf '%s %s' "$status" "$path\""""
         )
     if not result.stdout:
         inside = search_host(remote, path)
-        if len(inside) != 1:
+        opened = [snapshot for snapshot in inside if not snapshot.fault]
+        if len(opened) != 1:
             raise _no_single_snapshot(path, remote.name, inside)
-        only = inside[0].source.partition(":")[2]
-        _require_none_skipped(path, only, remote)
+        only = opened[0].source.partition(":")[2]
+        _require_none_skipped(path, only, inside, remote)
         return _locate(remote, only)
     size, modified, file_path = result.stdout.split(" ", 2)
     return int(size), float(modified), file_path

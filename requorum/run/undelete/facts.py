@@ -35,6 +35,8 @@ class OldKeys(ABC):
         )
         self._backup = self._open(request.backup) if request.backup else None
         self._needs_replay = False
+        self._needs_key: Problem | None = None
+        """Set if the snapshot of an unfinished undelete is encrypted, and no given key decrypts it."""
         self._keys: Keys | None = None
         self.may_have_objects = any(a.startswith(b) or b.startswith(a) for a in self._ranges for b in ROOTS)
         """The request covers keys of Kubernetes, if there are any."""
@@ -52,7 +54,12 @@ class OldKeys(ABC):
             self._keys = self._from_backup(self._backup) if self._backup else self._from_history(member)
         if self._keys is None:
             self._needs_replay = True
-            self._keys = self._from_replay()
+            try:
+                self._keys = self._from_replay()
+            except SnapshotError:
+                if self._needs_key:
+                    raise SnapshotError(self._needs_key) from None
+                raise
         return self._keys
 
     def read_live(self, member: str, revision: int = 0, *, values: bool) -> Keys:
@@ -103,8 +110,11 @@ class OldKeys(ABC):
                 raise
         for location in self._list_remembered(member):
             with suppress(SnapshotError):  # A replay may still work.
-                if (saved := self._open(location).result()[0]) and (keys := self._from_file(saved)):
+                saved, problems = self._open(location).result()
+                if saved and (keys := self._from_file(saved)):
                     return keys
+                if problems and problems[0].code == "snapshot-encrypted":
+                    self._needs_key = problems[0]
         return None
 
     def _from_backup(self, source: SnapshotSource) -> Keys | None:

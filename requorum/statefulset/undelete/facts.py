@@ -4,6 +4,7 @@ from contextlib import closing
 from pathlib import Path
 
 from requorum.common.decisions import Decisions
+from requorum.common.fetched import FETCHED
 from requorum.common.problems import Problem
 from requorum.common.request import UndeleteRequest
 from requorum.etcd.api.client import Pair
@@ -48,9 +49,11 @@ class PodKeys(OldKeys):
 
     def _list_remembered(self, member: str) -> list[str]:
         try:
-            return [str(self._reports / Path(self.resume_file(member)).read_text().strip())]
+            snapshot = self._reports / Path(self.resume_file(member)).read_text().strip()
         except OSError, UnicodeError:
             return []
+        # If its run has encrypted it, it has moved. The run's directory then leads to it.
+        return [str(snapshot), str(self._reports / snapshot.parent.name / FETCHED / snapshot.name)]
 
     def _from_replay(self) -> Keys:
         """Replay at once, since a temporary pod needs no lock. Raises RefusalError if no volume can be read."""

@@ -1,4 +1,4 @@
-"""What a run fetches lies with the backups, is encrypted once the recovery has finished, and can still be read."""
+"""What a run fetches lies with the backups, is encrypted when the run ends, and can still be read."""
 
 import hashlib
 import shutil
@@ -19,10 +19,12 @@ from requorum.hosts.recovery.run import Run
 from requorum.inventory.model import Backup
 from requorum.offline.backups.stores.directory import DirectoryStore
 from requorum.offline.salvage.inputs import open_inputs
-from requorum.run.copies import VARIABLE, settle_copies
+from requorum.run.copies import VARIABLE, encrypt_leftovers, settle_copies
+from requorum.run.lock import take_lock
 from requorum.run.snapshots.search import search_backups
 from requorum.run.snapshots.source import SnapshotSource
 from tests import needs
+from tests.file_modes import unreadable
 from tests.unit.audit.sealed_runs import write_sealed
 from tests.unit.builders import inventory
 from tests.unit.run.snapshots.snapshot_files import GOOD, archive
@@ -63,7 +65,11 @@ def fetch(run: Run) -> Path:
 
 
 def finish(run: Run) -> str:
-    return settle_copies(run.folder, run.inventory, is_finished=True)
+    return settle_copies(run.folder, run.inventory)
+
+
+def encrypt_for(run: Run, in_use: str = "") -> str:
+    return encrypt_leftovers(run.folder.parent, run.inventory, in_use=in_use)
 
 
 def restore(given: Path, *identities: Path) -> str:
@@ -104,18 +110,22 @@ def test_a_run_that_fetches_nothing_leaves_no_trace() -> None:
     assert not (run.folder / POINTER).exists()
 
 
-def test_the_run_that_finishes_encrypts_every_run(tmp_path: Path, recipients: tuple[str, ...]) -> None:
+def test_a_run_encrypts_its_own_copies_and_those_of_a_killed_one(tmp_path: Path, recipients: tuple[str, ...]) -> None:
     to = tmp_path / "nas"
     killed = begin("r1", to=to, encrypt_to=recipients)
     fetch(killed).with_name(".b-data.tar.gz.part").write_text("secret")
-    assert "not encrypted until" in settle_copies(killed.folder, killed.inventory, is_finished=False)
     assert restore(killed.folder) == GOOD_HASH
     assert not to.exists()
 
     last = begin("r2", to=to, encrypt_to=recipients)
+    assert (
+        encrypt_for(last)
+        == f"Run r1 left unencrypted copies. The fetched copies are encrypted, in {to}/{RUNS}/prod/r1."
+    )
+    assert encrypt_for(last) == ""
     fetch(last)
     assert finish(last) == f"The fetched copies are encrypted, in {to}/{RUNS}/prod/r2."
-    assert list((tmp_path / "backups" / RUNS / "prod").iterdir()) == []
+    assert list(last.backup_folder.parent.iterdir()) == []
     for run in (killed, last):
         assert sorted(list_copies([run.copies.final])) == [f"backup/{FINAL}.zst.age", "backup/newest.json"]
         assert restore(run.folder) == "snapshot-encrypted"
@@ -143,15 +153,100 @@ def test_an_encrypted_volume_can_be_read(tmp_path: Path, recipients: tuple[str, 
 
 def test_a_file_stays_readable_while_a_later_run_needs_it(recipients: tuple[str, ...]) -> None:
     run = begin(encrypt_to=recipients)
-    snapshot = run.backup_folder / "snapshot.db"
-    snapshot.write_bytes(GOOD)
-    record = run.folder.with_name(".undelete-1-2")
-    record.write_text(f"{snapshot}\n")
+    original = run.backup_folder / "hosts.ini"
+    original.write_text("[etcd]")
+    record = run.folder.with_name("ansible-inventory.json")
+    record.write_text(f'"{original}"')
     assert "a later run needs it" in finish(run)
-    assert snapshot.read_bytes() == GOOD
+    assert encrypt_for(run) == ""
+    assert original.read_text() == "[etcd]"
     record.unlink()
-    finish(begin("r2", encrypt_to=recipients))
-    assert [path.name for path in run.backup_folder.iterdir()] == ["snapshot.db.zst.age"]
+    encrypt_for(run)
+    assert not original.exists()
+    assert [path.name for path in run.copies.final.iterdir()] == ["hosts.ini.zst.age"]
+
+
+@pytest.mark.parametrize("to", [None, "backups", "link", "."])
+def test_no_working_copy_is_among_the_backups(
+    tmp_path: Path, recipients: tuple[str, ...], to: str | None, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """A timer's working directory is often the parent of `backup.to`, so that `./backups` is that directory."""
+    (service := tmp_path / "service").mkdir()
+    monkeypatch.chdir(service)
+    (service / "backups").mkdir()
+    (service / "link").symlink_to("backups")
+    run = begin(to=service / to if to else None, encrypt_to=recipients)
+    assert fetch(run).is_relative_to(tmp_path / "home/.local/state/requorum")
+    assert run.copies.final.is_relative_to(service)
+
+
+def test_the_copies_of_a_run_in_progress_are_left_alone(recipients: tuple[str, ...]) -> None:
+    run = begin(encrypt_to=recipients)
+    take_lock(run, seconds=0)
+    copy = fetch(run)
+    assert encrypt_for(run) == ""
+    assert copy.exists()
+    run.lock.close()
+    assert "are encrypted" in encrypt_for(run)
+    assert not copy.exists()
+
+
+@pytest.mark.parametrize("words", [["backup"], ["verify"]])
+def test_a_scheduled_command_encrypts_what_a_killed_run_has_left(
+    recipients: tuple[str, ...], monkeypatch: pytest.MonkeyPatch, words: list[str]
+) -> None:
+    killed = begin(encrypt_to=recipients)
+    copy = fetch(killed)
+    monkeypatch.setattr("requorum.inventory.load", lambda path: killed.inventory)
+    monkeypatch.setattr("requorum.remote.prepare.prepare_logins", lambda hosts: None)
+    monkeypatch.setattr("requorum.cli.backup._run_one", lambda args, inventory: 0)
+    monkeypatch.setattr("requorum.cli.verify._test_one", lambda args, inventory: 0)
+    assert cli.main([*words, "-i", "prod.yaml"]) == 0
+    assert not copy.exists()
+    assert (killed.copies.final / f"{FINAL}.zst.age").exists()
+
+
+def test_the_copies_that_a_restore_names_stay_readable_for_it(recipients: tuple[str, ...]) -> None:
+    killed = begin(encrypt_to=recipients)
+    copy = fetch(killed)
+    for given in (killed.folder, copy):
+        assert encrypt_for(killed, in_use=str(given)) == ""
+    assert "are encrypted" in encrypt_for(killed, in_use="other.db")
+
+
+@pytest.mark.parametrize("part", ["copies", "their parent", "a volume", "pointer"])
+def test_unreadable_copies_are_not_taken_for_none(recipients: tuple[str, ...], part: str) -> None:
+    run = begin(encrypt_to=recipients)
+    (volume := run.backup_folder / "etcd-0").mkdir()
+    (volume / "db").write_bytes(GOOD)
+    paths = {
+        "copies": run.backup_folder,
+        "their parent": run.backup_folder.parent,
+        "a volume": volume,
+        "pointer": run.folder / POINTER,
+    }
+    with unreadable(paths[part]):
+        for notice in (finish(run), encrypt_for(run)):
+            assert "may NOT be encrypted" in notice
+            assert "Permission denied" in notice
+    assert "are encrypted" in encrypt_for(run)
+    assert not volume.exists()
+
+
+def test_unreadable_copies_are_neither_absent_nor_verified() -> None:
+    run = begin()
+    fetch(run)
+    digest = write_seal(run.folder, seal_of(run.folder, ""), None)
+    with unreadable(run.backup_folder):
+        assert f"backup/{FINAL}" in seal_of(run.folder, "").files
+        verification = verify(run.folder, digest=digest)
+        assert restore(run.folder) == "snapshot-unreadable"
+        snapshots = search_backups(run.inventory, (), run.folder.parent)
+    assert verification.absent_copies == []
+    assert "Permission denied" in verification.unchecked[0]
+    assert [(snapshot.source, snapshot.fault) for snapshot in snapshots] == [
+        (str(run.backup_folder), "Permission denied")
+    ]
 
 
 def test_a_failed_encryption_keeps_the_copies_and_says_so() -> None:
@@ -173,7 +268,7 @@ def test_copies_are_verified_where_they_are(tmp_path: Path, request: pytest.Fixt
     verification = verify(run.folder, digest=digest)
     assert (verification.status, verification.absent_copies) == (Status.INTACT, [])
 
-    locate(copy).write_text("other")
+    locate(run.folder / "backup" / FINAL).write_text("other")
     assert verify(run.folder, digest=digest).status is Status.DAMAGED
 
     shutil.rmtree(tmp_path / "backups")

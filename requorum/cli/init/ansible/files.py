@@ -10,6 +10,7 @@ from pathlib import Path
 
 import yaml
 
+from requorum.common.files import is_directory, is_present, list_directory
 from requorum.common.parsing import bounded_yaml
 from requorum.common.parsing.bounded_yaml import NO_YAML, locate_error, without_tabs
 from requorum.common.parsing.text_file import NotTextError, decode_text
@@ -69,19 +70,20 @@ def parse_yaml(path: Path, text: str) -> object:
 def variable_files(directory: Path, name: str) -> list[Path]:
     """Return the files with the variables of a group or host, in the order in which Ansible applies them."""
     for path in (directory / f"{name}{suffix}" for suffix in YAML_SUFFIXES):
-        if os.path.exists(path):
-            return _files_below(path) if os.path.isdir(path) else [path]
+        try:
+            if is_present(path):
+                return _files_below(path) if is_directory(path) else [path]
+        except OSError:
+            return [path]  # reading it reports the error
     return []
 
 
 def _files_below(directory: Path) -> list[Path]:
-    try:
-        entries = sorted(directory.iterdir())
-    except OSError:
-        return [directory]  # reading it reports the error
+    """Raises OSError."""
+    entries = list_directory(directory)
     files = []
     for path in (child for child in entries if not child.name.startswith(".") and not child.name.endswith("~")):
-        if os.path.isdir(path) and not path.suffix:
+        if is_directory(path) and not path.suffix:
             files += _files_below(path)
         elif os.path.isfile(path) and path.suffix in YAML_SUFFIXES:
             files.append(path)

@@ -99,8 +99,10 @@ def _earlier_archives(run: Run) -> dict[tuple[str, str], Path]:
     """Return the unencrypted archives that earlier runs of this recovery have left here, by host and place."""
     archives: dict[tuple[str, str], Path] = {}
     for journal in sorted(run.folder.parent.glob("*/journal.jsonl")) if run.recovery != run.name else ():
-        if run.recovery <= journal.parent.name != run.name and find_directories(journal.parent):
-            with suppress(JournalError, OSError):
+        if run.recovery <= journal.parent.name != run.name:
+            with suppress(JournalError, OSError):  # What cannot be read is fetched again.
+                if not find_directories(journal.parent):
+                    continue
                 for record in _Ledger(journal).refresh().fetched.values():
                     archive = locate(journal.parent / record.copy)
                     if archive.is_file() and not archive.name.endswith(ENCRYPTED):
