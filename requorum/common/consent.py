@@ -39,6 +39,7 @@ class LossKind(Enum):
     )
     UNRELATED_CLUSTER = Needs("A stopped, unrelated cluster that `--replace` does not name", flags=_ACCEPT_LOSS)
     NEWER_WAL = Needs("Writes of a member that has more data than the survivor", flags_or_keys=_BOTH)
+    NEWER_BACKUP = Needs("Writes that only the newest backup has", flags=_ACCEPT_LOSS)
     UNVERIFIED_VOTER = Needs("Writes of an added member that may have started after all", flags_or_keys=_BOTH)
     DIVERGED_MEMBER = Needs("Writes of a member that differs from those that stay", flags_or_keys=_ACCEPT_LOSS)
     DAMAGED_MEMBER = Needs(

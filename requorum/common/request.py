@@ -86,6 +86,11 @@ class Request:
         return self.restore, self.to_revision
 
     @property
+    def chooses_data(self) -> bool:
+        """Whether the operator has named a snapshot or a revision, instead of asking for the newest data."""
+        return bool(self.restore) or self.to_revision.isdecimal()
+
+    @property
     def is_for_healthy_cluster(self) -> bool:
         """The run must never turn into a recovery, whatever its survey finds."""
         return self.defragment or bool(self.run_step)

@@ -8,7 +8,7 @@ revision that follows the time, and that grows faster than any cluster can write
 """
 
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from enum import StrEnum
 
@@ -188,3 +188,5 @@ class DatabaseBump:
     """The survivor's revision when the bump was decided."""
     bump: int
     """The amount by which the revision is raised."""
+    forced_up_to: int | None = field(default=None, compare=False)
+    """The highest revision that the survivor's WAL could reach. Releases up to 0.10.0 have not recorded it."""

@@ -1,7 +1,7 @@
 """What the members of a restored cluster agree on, and the IDs that follow from it."""
 
 from collections.abc import Iterable
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 from requorum.etcd.identity import initial_cluster_id, initial_member_id
 from requorum.etcd.snapshot import Replayed, Snapshot
@@ -37,6 +37,8 @@ class Restore:
     """Set if the snapshot was made from a base and a WAL. A resumed run takes it from the hosts."""
     edits_database: bool | None = None
     """The bump is written into the restored database, instead of being left to `snapshot restore`."""
+    forced_up_to: int | None = field(default=None, compare=False)
+    """Set if it only bumps the revision after a forced start. See `DatabaseBump.forced_up_to`."""
 
     @property
     def hosts(self) -> tuple[str, ...]:

@@ -28,6 +28,7 @@ from requorum.inventory.ssh_config import current_user
 from requorum.remote import CommandEnded
 from requorum.remote.lock import Owner
 from requorum.remote.step_local import StepLocal
+from requorum.run.backup_ahead import NewestBackups
 from requorum.run.checkpoints import read_checkpoints
 from requorum.run.copies import choose_places, create_place, list_places
 from requorum.run.deferred import NEEDS_LOST_QUORUM, DeferredError
@@ -120,6 +121,7 @@ class BaseRun(ABC):
         self.lock: IO[str] | None = None
         self.surveyed_at = time.monotonic()
         self._checkpoints: list[Checkpoint] | None = None
+        self.newest_backups = NewestBackups(self.inventory, self.folder.parent)
 
     def __getstate__(self) -> dict[str, Any]:
         """Return what a worker needs: the fields. It opens its own connections, journal and lock."""
@@ -272,6 +274,11 @@ class BaseRun(ABC):
         if self._checkpoints is None:
             self._checkpoints = read_checkpoints(self.folder.parent, self.inventory.backup.to, self.inventory.cluster)
         return self._checkpoints
+
+    def look_for_backups(self) -> None:
+        """Begin to read the newest backups beside the survey, if this run is likely to compare them with its plan."""
+        if self.mode not in ("checks", "abort") and not self.request.chooses_data:
+            self.newest_backups.start()
 
     def keep(self, name: str, content: bytes) -> str:
         """Write a file to the run's directory and return its name, or "" if it cannot be written.

@@ -69,6 +69,8 @@ class Loss:
     """Members that are replaced may have writes that the others lack."""
     has_lost_writes: bool = False
     """A comparison has shown that discarded data has writes of its own."""
+    backup: str = ""
+    """The name of a backup with writes that the kept data lacks, or may lack."""
 
     # What may change between a plan and its run. A plan records none of it.
     given_up: tuple[str, ...] = ()
@@ -81,6 +83,8 @@ class Loss:
     """What is lost because the new cluster starts from a snapshot, which has no v2 data, in a sentence."""
     v2_keys: int = 0
     """How many v2 keys the restored backup has."""
+    unconsulted: str = ""
+    """Which backups could not be compared with the kept data, in a sentence."""
     volatile: tuple[str, ...] = ()
     """The parts of the text that change while nothing more is lost, such as a time from a log or a live revision."""
 
@@ -114,6 +118,14 @@ class Loss:
             return replace(loss, known=self.why_none, why_none="")
         return loss
 
+    def without_backup(self, name: str, *, is_certain: bool) -> Loss:
+        """Return this loss with that of a backup's later writes. They refute any evidence that nothing is lost."""
+        loss = self
+        assessed = self.assess(())
+        if assessed and assessed.extent == "none":
+            loss = Loss(uninspected=self.uninspected, unconsulted=self.unconsulted)
+        return replace(loss, backup=name, has_lost_writes=is_certain or loss.has_lost_writes)
+
     def recall(self, earlier: Sequence[RunOutline]) -> Loss:
         """Return this loss with the answer of a recovery's earlier runs, whose evidence may be gone by now."""
         for run in reversed(earlier):
@@ -134,11 +146,11 @@ class Loss:
     @property
     def untimed(self) -> str:
         """The text without the period, whose times vary a little from one survey to the next."""
-        return str(replace(self, missing=None, recalled=""))
+        return str(replace(self, missing=None, recalled="", unconsulted=""))
 
     def _as_complete(self) -> Loss | None:
         """Return this loss without its doubt about unread data; None unless `why_complete` removes that doubt."""
-        if not self.why_complete or self.earlier or self.v2 or self._loses_replaced_writes():
+        if not self.why_complete or self.earlier or self.backup or self.v2 or self._loses_replaced_writes():
             return None
         return replace(
             self,
@@ -181,6 +193,7 @@ class Loss:
             expected_keys=self.lost_keys,
             period=self._find_period(),
             v2_keys=self.v2_keys,
+            backup=self.backup,
         )
 
     def _find_period(self) -> LossPeriod | None:
@@ -204,7 +217,7 @@ class Loss:
         """Return whether it only says that some data is unread. A resumed run no longer sees whose members those were."""
         if self.is_forced_again:
             return self._is_none_if_all_read()
-        rest = replace(self, uninspected=(), recalled="")
+        rest = replace(self, uninspected=(), recalled="", unconsulted="")
         return rest == SINCE_FORCED or (rest == NO_LOSS and bool(self.uninspected))
 
     def _assess_forced(self) -> ForcedLog | None:
@@ -221,7 +234,7 @@ class Loss:
         # The kept data loses nothing. "None" also needs evidence about all other data.
         if self.unread is Unread.UNKNOWN or (self.why_none and self.uninspected):
             return "unknown"
-        if self._loses_replaced_writes() or self._may_lose_other_history():
+        if self.backup or self._loses_replaced_writes() or self._may_lose_other_history():
             return "unknown"
         return "none"
 
@@ -269,7 +282,9 @@ class Loss:
         left_out = ", ".join(self.left_out)
         if left_out:
             text += f"\nAny write that is only in the other history on {left_out} is lost. It stays in the backups."
-        return lines(text, self.v2) if self.v2 else text
+        if self.backup:
+            text = lines(f"Writes that only the backup {self.backup} has are lost, as `--accept-loss` allows.", text)
+        return lines(text, self.v2, self.unconsulted)
 
     def _describe_kept_history(self, *, with_answer: bool) -> str:
         # `why_none` speaks only for the members that stay, so it does not apply if the replaced ones have more.

@@ -192,12 +192,15 @@ def describe_cluster(survey: Survey, session: Session, runs: Path) -> ServingClu
 def _find_rebuild(survey: Survey, runs: Path) -> RecordedRestore | None:
     """Return the rebuild that has made the cluster's ID. Emptied pods bootstrap with another ID."""
     cluster_id = f"{survey.members.cluster_id:x}"
+    lineage = Lineage.of(survey.workload)
+    if lineage.cluster_id == cluster_id and lineage.salvaged_up_to:
+        return RecordedRestore(salvaged_up_to=lineage.salvaged_up_to)
     request, _, result = survey.workload.annotations.get(LAST_RESTORE, "").rpartition(" as cluster ")
     if result.partition(" ")[0] == cluster_id:
         is_plain = request.startswith(PLAIN_RESTORE)
         return RecordedRestore(snapshot=request.rpartition(" ")[2] if is_plain else "")
     unfinished = survey.rebuild.restored if survey.rebuild else None
-    if cluster_id in (Lineage.of(survey.workload).cluster_id, unfinished and unfinished.cluster_id):
+    if cluster_id in (lineage.cluster_id, unfinished and unfinished.cluster_id):
         return RecordedRestore()
 
     # Before there was a lineage, a salvage left no annotation. Its cluster token is named after its run.

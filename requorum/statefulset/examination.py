@@ -6,6 +6,8 @@ from contextlib import suppress
 from dataclasses import replace
 
 from requorum.audit.journal.records import DataState, HostSurveyed, MemberState, StoreMeasured
+from requorum.common.consent import Consent
+from requorum.common.decisions import Decisions
 from requorum.common.problems import Problem, RefusalError
 from requorum.common.request import Request
 from requorum.common.trial import UnreadDataError
@@ -18,6 +20,7 @@ from requorum.inventory.decisions import resolve_decisions
 from requorum.offline.local_disk import measure_locally
 from requorum.remote.probes.space import Place, check_room
 from requorum.run.advice import Trial
+from requorum.run.backup_ahead import consider_backups, put_backup_first
 from requorum.run.copies import OTHER_DIRECTORY, find_existing
 from requorum.run.damage import describe_skipped_write
 from requorum.run.diagnosis import BumpPlan, Diagnosis
@@ -32,11 +35,13 @@ from requorum.statefulset.performance import with_performance
 from requorum.statefulset.rules.abort import is_past_no_return, plan_rollback
 from requorum.statefulset.rules.causes import find_pod_cause
 from requorum.statefulset.rules.diagnose import (
+    add_outlook,
     diagnose_statefulset,
     diagnose_without_volumes,
     find_faults,
     find_problems,
 )
+from requorum.statefulset.rules.kept_data import list_kept_data
 from requorum.statefulset.rules.missing_writes import add_missing_writes
 from requorum.statefulset.rules.pod_files import check_clocks
 from requorum.statefulset.rules.traps import find_unknown_settings
@@ -62,6 +67,7 @@ def examine_statefulset(run: StatefulSetRun) -> None:
         run.diagnosis = _diagnose(run, survey)
         return "unsettled" if run.diagnosis.settling else ""
 
+    run.look_for_backups()
     wait_out(find_unsettled, SETTLE_SECONDS)
     is_healthy = run.current_diagnosis.verdict is Verdict.HEALTHY
     if run.mode == "checks" or (run.mode == "preconditions" and is_healthy):
@@ -120,7 +126,7 @@ def _diagnose(run: StatefulSetRun, survey: Survey) -> Diagnosis:
     inspector.use(survey)
     if run.request.undelete:
         return _diagnose_undelete(run)
-    diagnosis = diagnose_statefulset(survey, run.inventory.decisions, inspector, run.name, run.mode)
+    diagnosis = _plan(run, run.inventory.decisions)
 
     def diagnose_again(request: Request) -> list[Problem]:
         if request.source != run.request.source:
@@ -160,6 +166,17 @@ def _diagnose(run: StatefulSetRun, survey: Survey) -> Diagnosis:
     if work.repairs:  # No reader has run if the pods that are replaced have no volume.
         diagnosis = diagnosis.refused(check_programs(run.session, survey))
     return diagnosis.refused(_check_local_room(run, work))
+
+
+def _plan(run: StatefulSetRun, decisions: Decisions) -> Diagnosis:
+    """Return the diagnosis for these flags, with the kept data compared with the newest backup."""
+    diagnosis = diagnose_statefulset(run.survey, decisions, run.inspector, run.name, run.mode)
+    consent = Consent(decisions)
+    if not diagnosis.problems:
+        kept = list_kept_data(run.survey, diagnosis.plan(Work), run.inspector.read)
+        return consider_backups(diagnosis, kept, run.newest_backups, run.request, consent)
+    refusal = put_backup_first(diagnosis, run.newest_backups, consent, lambda flags: _plan(run, decisions | flags))
+    return refusal if refusal is diagnosis else add_outlook(refusal, run.mode)
 
 
 def _decide_bump(run: StatefulSetRun, diagnosis: Diagnosis) -> Bump | None:

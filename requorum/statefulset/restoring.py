@@ -63,6 +63,7 @@ class StoppedVolumes:
             PodSandbox(shell, run.version), self._forecast, run.snapshot_path, run.work.patroni
         )
         self._ingredients.close()  # Its temporary files can be as large as the snapshot.
+        salvaged_up_to = 0 if run.request.chooses_data else snapshot.revision
         bump = run.bump.amount if run.bump else 0
         bumps_file = bool(bump) and not can_bump_on_restore(snapshot, [run.version])
         if run.work.compacts_snapshot or bumps_file:
@@ -75,9 +76,8 @@ class StoppedVolumes:
                 raise SnapshotError(problems[0])
         peers = [run.survey.replicas[name].settings.peer_urls for name in run.rebuild.pods]
         cluster_id = initial_cluster_id(initial_member_id(urls, run.rebuild.token) for urls in peers)
-        if bumps_file:
-            return replace(describe_restored(snapshot, 0, cluster_id), bump=bump, is_bumped_in_file=True)
-        return describe_restored(snapshot, bump, cluster_id)
+        restored = describe_restored(snapshot, 0 if bumps_file else bump, cluster_id)
+        return replace(restored, bump=bump, is_bumped_in_file=bumps_file, salvaged_up_to=salvaged_up_to)
 
     @cached_property
     def _ingredients(self) -> Ingredients:

@@ -168,6 +168,8 @@ class AssessedLoss:
     period: LossPeriod | None = None
     expected_keys: int = 0
     """How many keys are known to be lost before any list is written."""
+    backup: str = ""
+    """The name of a backup whose later writes the operator gives up."""
     v2_keys: int = 0
     """How many v2 keys the restored backup has. A snapshot does not contain them."""
 

@@ -428,6 +428,8 @@ def _may_lose(record: Record[Source], kept: History[Source], terms: Terms) -> bo
     """Return whether the operator does without the writes that only this copy of the kept history has."""
     if record.is_loss_accepted:
         return True  # A resumed run does not ask again.
+    if record.is_backup:
+        return terms.consent.allows(LossKind.NEWER_BACKUP)
     if terms.is_name_enough:
         serving = [member.name for member in kept.records if member.is_serving]
         return terms.consent.allows(LossKind.HISTORY_BY_NAME, naming=serving)

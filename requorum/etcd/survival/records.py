@@ -73,6 +73,8 @@ class Record(Generic[Source]):
     """It is a snapshot or a database that no member runs with."""
     is_misplaced: bool = False
     """It is a spare that a search has found. The operator has not asked for it."""
+    is_backup: bool = False
+    """It is a spare that `requorum backup` has saved. Only a restore keeps its writes."""
     is_loose: bool = False
     """It is a member's database without any WAL, which cannot be placed in a history."""
     owner: str = ""

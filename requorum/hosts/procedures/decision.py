@@ -10,7 +10,8 @@ The diagnosis passes through these stages. Each may refuse, and may otherwise ch
     2. `Procedure.diagnose`           Each repair adds its work, which usually turns `healthy` into `unfinished`.
                                       The certificates' repair can also lift a refusal and choose another survivor.
                                       The recovery can put back the survivor of an approved plan.
-    3. The loss and client hosts      The loss is completed. A client host can make the verdict `unfinished` or `unproven`.
+    3. The loss and client hosts      The loss is completed, and the kept data is compared with the newest backup.
+                                      A client host can make the verdict `unfinished` or `unproven`.
 
     `decide`, once the cluster has settled
     4. The login                      The run can turn out to need no login.
@@ -29,7 +30,7 @@ from functools import cache
 from typing import NamedTuple
 
 from requorum.common.consent import LossKind
-from requorum.common.decisions import UNDECIDED
+from requorum.common.decisions import UNDECIDED, Decisions
 from requorum.common.problems import Problem
 from requorum.common.request import Request
 from requorum.common.wording import lines
@@ -37,6 +38,7 @@ from requorum.hosts.diagnosis.client_hosts import add_client_hosts
 from requorum.hosts.diagnosis.unknown_facts import check_known_for_renewal, describe_unknown_facts
 from requorum.hosts.diagnosis.verdict.data_loss import with_missing_evidence, with_outvoted_hosts
 from requorum.hosts.diagnosis.verdict.diagnose import diagnose
+from requorum.hosts.diagnosis.verdict.kept_data import list_kept_data
 from requorum.hosts.diagnosis.verdict.lost_hosts import check_lost_stay_stopped
 from requorum.hosts.diagnosis.verdict.result import HostDiagnosis
 from requorum.hosts.procedures import without_login
@@ -55,6 +57,7 @@ from requorum.hosts.recovery.run import Login, Run
 from requorum.hosts.survey.authentication import LoginCheck
 from requorum.offline.backups.snapshot_file import read_users
 from requorum.run.advice import Trial
+from requorum.run.backup_ahead import consider_backups, put_backup_first
 from requorum.run.causes import Repairable
 from requorum.run.diagnosis import ChosenForce
 from requorum.run.outlook import add_decisions
@@ -75,6 +78,7 @@ def give_verdict(run: Run) -> HostDiagnosis:
         diagnosis = procedure.with_diagnosis(diagnosis).diagnose(diagnosis)
     # The loss depends on the members that are kept, which a repair may have changed.
     diagnosis = _complete_loss(run, diagnosis)
+    diagnosis = _consider_backups(run, diagnosis)
     survey = run.with_diagnosis(diagnosis).survey  # A restore brings its own view of the survey.
     return add_client_hosts(run.inventory, survey, run.client_hosts, diagnosis)
 
@@ -120,6 +124,20 @@ def _complete_loss(run: Run, diagnosis: HostDiagnosis) -> HostDiagnosis:
     loss = with_missing_evidence(diagnosis.possible_loss, run.survey, diagnosis.unknown_members, restored_revision)
     loss = with_outvoted_hosts(loss, run.inventory, run.survey, diagnosis.members)
     return replace(diagnosis, possible_loss=loss)
+
+
+def _consider_backups(run: Run, diagnosis: HostDiagnosis) -> HostDiagnosis:
+    """Refuse a plan that lacks writes of the newest backup, and advise no flag that leads to such a plan."""
+    if run.mode == "abort":
+        return diagnosis
+
+    def plan_with(flags: Decisions) -> HostDiagnosis:
+        return give_verdict(run.with_request(replace(run.request, decisions=run.inventory.decisions | flags)))
+
+    consent = run.inventory.consent
+    if diagnosis.problems:
+        return put_backup_first(diagnosis, run.newest_backups, consent, plan_with)
+    return consider_backups(diagnosis, list_kept_data(diagnosis, run.reached), run.newest_backups, run.request, consent)
 
 
 def _check_login(run: Run, diagnosis: HostDiagnosis) -> _CheckedLogin:

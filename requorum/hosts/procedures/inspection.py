@@ -67,6 +67,7 @@ def examine(run: Run, *, may_go_ahead: bool = False) -> None:
 
     With `may_go_ahead`, the hosts that are declared lost may still be being dialled afterwards. See `_can_go_ahead`.
     """
+    run.look_for_backups()
     for procedure in Procedures(run).all:
         procedure.prepare()
     run.local_state.put(Relief())  # What an earlier survey has measured must not decide this one's verdict.

@@ -1,12 +1,12 @@
 """Decide whether a serving cluster has the data of its own backups. The rule is the same for every deployment.
 
-Invariant: a cluster that lacks the data of its newest backup has lost data, unless a recorded recovery explains that. Each
-later backup records the loss in its manifest. So the loss is reported until it is repaired or accepted, even after the
-revision has caught up and a compaction has removed the evidence.
+Invariant: a cluster that lacks the data of its newest backup has lost data, unless the operator has chosen that in a
+restore or a recovery. Each later backup records the loss in its manifest. So the loss is reported until it is repaired or
+accepted, even after the revision has caught up and a compaction has removed the evidence.
 """
 
 import shlex
-from collections.abc import Callable, Collection, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 from datetime import datetime
@@ -27,6 +27,7 @@ from requorum.inventory import Inventory
 from requorum.offline.backups.catalog import backups_location, open_backups
 from requorum.offline.backups.comparison import Comparison, Get, Log, Result, compare
 from requorum.offline.backups.format import Backup, Manifest, PastBump
+from requorum.run.backup_ahead import was_given_up
 
 
 @dataclass(frozen=True)
@@ -38,7 +39,7 @@ class RecordedRestore:
     revision: int = 0
     """The revision at which the cluster began is at least this."""
     salvaged_up_to: int = 0
-    """For a salvage of the members' own data, the revision up to which it has kept every write."""
+    """If it has kept the members' own data, the highest revision of that data; 0 if the operator has chosen other data."""
     before_repeating: str = ""
     """What the operator has to do before the same snapshot can be restored again."""
 
@@ -54,9 +55,9 @@ class ServingCluster:
     get: Get
     restore: RecordedRestore | None = None
     bumps: Collection[PastBump] = ()
+    forced_up_to: Mapping[PastBump, int] = field(default_factory=dict)
+    """The highest revision that the data can have had before each bump, where that is recorded."""
     status: Status | None = None
-    find_last_recovery: Callable[[], str] = str
-    """Returns the name of the last recovery that may have forced a new cluster. It begins with its time."""
     runs: Path | None = None
     """The directory with the cluster's reports."""
     statefulset: str = ""
@@ -226,12 +227,10 @@ class _Judge:
 
     def _judge(self, backup: Backup) -> None:
         manifest = backup.manifest
-        if not manifest.keys or self._is_bumped_since(backup):
+        if not manifest.keys:
             return
         is_restored = self._is_restored_since(backup)
-        if is_restored and self._restore and self._restore.salvaged_up_to < manifest.revision:
-            return
-        comparison = self._compare(backup.name)
+        comparison = self._compare_with_records(backup) or self._compare(backup.name)
         if comparison.result is Result.NO_EVIDENCE and not is_restored and (sign := self._find_new_start(manifest)):
             comparison = Comparison(Result.LACKS, f"{sign}, and nothing shows that it was restored.")
         if comparison.result is Result.LACKS and self._is_given_up_since(backup):
@@ -240,6 +239,32 @@ class _Judge:
             self._continuity.lacks[backup.name] = comparison.reason
         elif comparison.result is not Result.AGREES and not is_restored:
             self._continuity.unknown[backup.name] = comparison
+
+    def _compare_with_records(self, backup: Backup) -> Comparison | None:
+        """Return what a recovery since the backup has recorded; None if the keys have to be compared.
+
+        After a bump, the revision is higher than any backup's, and missing keys look as if clients had deleted them.
+        """
+        revision = backup.manifest.revision
+        if self._restore and self._is_restored_since(backup):
+            kept_up_to = self._restore.salvaged_up_to
+            if not kept_up_to:
+                return Comparison(Result.AGREES)  # The operator has chosen the snapshot.
+            return _describe_earlier_data(kept_up_to) if kept_up_to < revision else None
+
+        bumps = self._list_bumps_since(backup)
+        for bump in bumps:
+            if bump.revision >= revision:
+                continue
+            forced_up_to = self._cluster.forced_up_to.get(bump)
+            if forced_up_to is None and self._compare(backup.name).result is not Result.AGREES:
+                reason = (
+                    f"A recovery has since forced a database at revision {bump.revision}. Its WAL may have had more."
+                )
+                return Comparison(Result.COMMON_ORIGIN, reason)
+            if forced_up_to is not None and forced_up_to < revision:
+                return _describe_earlier_data(forced_up_to)
+        return Comparison(Result.AGREES) if bumps else None
 
     def _find_new_start(self, manifest: Manifest) -> str:
         """Return what shows that the cluster has another Raft log than a backup; empty if nothing does."""
@@ -285,28 +310,27 @@ class _Judge:
     def _is_restored_since(self, backup: Backup) -> bool:
         return self._restore is not None and backup.manifest.cluster_id != self._cluster.hex_id
 
-    def _is_bumped_since(self, backup: Backup) -> bool:
+    def _list_bumps_since(self, backup: Backup) -> list[PastBump]:
         manifest = backup.manifest
-        for bump in self._bumps:
+        bumps = []
+        for bump in sorted(self._bumps):
             is_own = bump.cluster_id == manifest.cluster_id == self._cluster.hex_id
             if is_own and manifest.revision < bump.revision + bump.amount <= self._cluster.revision:
-                return True
-        return False
+                bumps.append(bump)
+        return bumps
 
     def _is_given_up_since(self, backup: Backup) -> bool:
-        """Return whether a recovery has since replaced a member that had other writes, or has forced a new cluster.
-
-        Both keep the cluster's ID, and a forced start keeps only one member. A bootstrap brings the first members back.
-        """
+        """Return whether a recovery has named the backup in its loss, or has replaced a member that had other writes."""
         cluster = self._cluster
-        manifest = backup.manifest
-        is_bootstrapped = initial_cluster_id(cluster.member_ids) == cluster.cluster_id
-        remaining = cluster.member_ids & {int(member_id, 16) for member_id in manifest.member_ids}
-        if manifest.cluster_id != cluster.hex_id or is_bootstrapped:
+        if cluster.runs is None:
             return False
-        if _find_last_discard(cluster.runs) >= manifest.stamp:
+        if was_given_up(backup, cluster.runs):
             return True
-        return len(remaining) <= 1 and cluster.find_last_recovery() >= manifest.stamp
+        # A replacement keeps the cluster's ID. A bootstrap brings the first members back, and loses everything.
+        is_bootstrapped = initial_cluster_id(cluster.member_ids) == cluster.cluster_id
+        if backup.manifest.cluster_id != cluster.hex_id or is_bootstrapped:
+            return False
+        return _find_last_discard(cluster.runs) >= backup.manifest.stamp
 
     def _without_namesakes(self, backups: Sequence[Backup]) -> list[Backup]:
         """Leave out the backups of other clusters that have the same name and the same store."""
@@ -332,16 +356,20 @@ class _Judge:
         return kept
 
 
+def _describe_earlier_data(revision: int) -> Comparison:
+    return Comparison(Result.LACKS, f"A recovery has since continued from data that ended at revision {revision}.")
+
+
 def _is_from_elsewhere(manifest: Manifest, cluster: ServingCluster) -> bool:
     if manifest.host not in cluster.hosts or manifest.statefulset not in ("", cluster.statefulset):
         return True
     return bool(manifest.peer_urls) and set(manifest.peer_urls).isdisjoint(cluster.peer_urls)
 
 
-def _find_last_discard(runs: Path | None) -> str:
+def _find_last_discard(runs: Path) -> str:
     """Return the name of the last run that has listed keys which it gave up; empty if there is none."""
     names = []
-    for path in runs.glob(f"*/{DISCARDED}/*.txt") if runs else ():
+    for path in runs.glob(f"*/{DISCARDED}/*.txt"):
         with suppress(OSError), path.open("rb") as file:
             if file.read(1) not in (b"#", b""):  # A list without keys has only its summary.
                 names.append(path.parent.parent.name)

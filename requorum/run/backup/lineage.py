@@ -74,8 +74,22 @@ def find_predecessors(
 def find_bumps(records: Iterable[PastRecovery], earlier: Sequence[Backup]) -> tuple[PastBump, ...]:
     """Return `Manifest.bumps` for a new backup. The arguments are those of `find_predecessors`."""
     recorded = (record.database_bump for record in records if record.database_bump)
-    bumps = {PastBump(f"{bump.cluster_id:x}", bump.revision, bump.bump) for bump in recorded}
+    bumps = set(map(_as_past_bump, recorded))
     return tuple(sorted(bumps.union(*(backup.manifest.bumps for backup in earlier))))
+
+
+def find_forced_revisions(records: Iterable[PastRecovery]) -> dict[PastBump, int]:
+    """Return `ServingCluster.forced_up_to`, given the members' records."""
+    revisions = {}
+    for record in records:
+        bump = record.database_bump
+        if bump and bump.forced_up_to is not None:
+            revisions[_as_past_bump(bump)] = bump.forced_up_to
+    return revisions
+
+
+def _as_past_bump(bump: DatabaseBump) -> PastBump:
+    return PastBump(f"{bump.cluster_id:x}", bump.revision, bump.bump)
 
 
 def _is_source(backups: Sequence[Backup], restore: Restore, snapshot: Path) -> bool:

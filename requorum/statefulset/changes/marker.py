@@ -70,8 +70,10 @@ class RemoveMarker(ClusterChange):
             operations.append(setting(WHEN_SCALED, "Delete"))
         rebuild = marker.rebuild
         if self.serving and rebuild and rebuild.restored:
+            restored = rebuild.restored
             now = datetime.now(UTC)
-            lineage = Lineage.of(self.workload).after_rebuild(rebuild.restored.cluster_id, rebuild.old_ids, now)
+            earlier = Lineage.of(self.workload)
+            lineage = earlier.after_rebuild(restored.cluster_id, rebuild.old_ids, now, restored.salvaged_up_to)
             operations.append(setting(annotation_path(LINEAGE), lineage.text()))
             if rebuild.request:
                 record = describe_restore(rebuild.request, rebuild.restored.cluster_id)

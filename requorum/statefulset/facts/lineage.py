@@ -23,6 +23,8 @@ class Lineage(Stored):
     """The ID that the last rebuild has made."""
     predecessors: Mapping[str, str] = field(default_factory=dict)
     """As in a backup's manifest."""
+    salvaged_up_to: int = 0
+    """The revision up to which that rebuild has kept the volumes' data; 0 if the operator has chosen other data."""
 
     @classmethod
     def of(cls, workload: Workload) -> Lineage:
@@ -32,9 +34,10 @@ class Lineage(Stored):
         except ValueError:
             return cls()
 
-    def after_rebuild(self, cluster_id: str, old_ids: Iterable[str], now: datetime) -> Lineage:
+    def after_rebuild(self, cluster_id: str, old_ids: Iterable[str], now: datetime, salvaged_up_to: int = 0) -> Lineage:
         ended = sorted({self.cluster_id, *old_ids} - {"", cluster_id})
-        return Lineage(cluster_id, {**self.predecessors, **dict.fromkeys(ended, f"{now:%Y%m%dT%H%M%SZ}")})
+        predecessors = {**self.predecessors, **dict.fromkeys(ended, f"{now:%Y%m%dT%H%M%SZ}")}
+        return Lineage(cluster_id, predecessors, salvaged_up_to)
 
     def replaced_by(self, cluster_id: str) -> Mapping[str, str]:
         """Return the predecessors of a cluster. One that emptied pods have bootstrapped since has none."""

@@ -60,10 +60,13 @@ def diagnose_statefulset(survey: Survey, decisions: Decisions, inspector: Inspec
     if needs_rebuild and not survey.serving:
         # A member that has yet to be declared lost may come back with its data.
         refused = replace(refused, verdict=Verdict.UNPROVEN if asked.lost else Verdict.LOST)
-    advice = Outlook(asked, (), ()).advice(mode)
-    if advice:
-        refused = replace(refused, advice=(*refused.advice, advice))
-    return refused
+    return add_outlook(refused, mode)
+
+
+def add_outlook(refusal: Diagnosis, mode: Mode) -> Diagnosis:
+    """Add the command that makes all decisions for which the problems ask, if there are any."""
+    advice = Outlook(add_decisions(UNDECIDED, refusal.problems), (), ()).advice(mode)
+    return replace(refusal, advice=(*refusal.advice, advice)) if advice else refusal
 
 
 def find_problems(survey: Survey, decisions: Decisions, inspector: Inspector, run: str) -> list[Problem]:

@@ -23,6 +23,7 @@ from requorum.common.request import Request
 from requorum.etcd.storage.usage import estimate_usage
 from requorum.inventory.decisions import with_decisions
 from requorum.offline.backups.landmarks import read_landmarks
+from requorum.offline.backups.snapshot_file import read_file
 from requorum.offline.salvage.sources import Replay, Sources
 from requorum.plugin.cluster import Console, ManagedCluster, implementation_for
 from requorum.plugin.scheduling.concurrent import bind
@@ -253,6 +254,9 @@ class FakeCluster(ABC):
         landmarks = read_landmarks(directory / "backup.db")
         manifest = {"cluster_id": f"{data.header()['cluster_id']:x}", "revision": data.revision()}
         manifest |= {"keys": data.revision() - 1, "landmarks": landmarks}
+        snapshot = read_file(directory / "backup.db", "backup")
+        manifest["consistent_index"] = snapshot.consistent_index
+        manifest["member_ids"] = tuple(f"{member_id:x}" for member_id in snapshot.member_ids)
         saved(directory / "backups", 1, snapshot=data.snapshot(), **manifest)
         return directory / "backups"
 

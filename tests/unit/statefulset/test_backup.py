@@ -26,7 +26,11 @@ def find_restore(cluster_id: int, annotations: dict[str, str], runs: Path) -> Re
 
 @pytest.mark.parametrize(
     ("annotations", "expected"),
-    [({LAST_RESTORE: RESTORED}, RecordedRestore("sha")), ({LINEAGE: Lineage("c1").text()}, RecordedRestore())],
+    [
+        ({LAST_RESTORE: RESTORED}, RecordedRestore("sha")),
+        ({LINEAGE: Lineage("c1").text()}, RecordedRestore()),
+        ({LINEAGE: Lineage("c1", salvaged_up_to=7).text()}, RecordedRestore(salvaged_up_to=7)),
+    ],
 )
 def test_an_annotation_counts_only_for_its_cluster_id(
     tmp_path: Path, annotations: dict[str, str], expected: RecordedRestore

@@ -4,13 +4,12 @@ A process at the end of the SSH connection owns that directory, and removes it w
 leaves nothing. After a power loss the next backup removes it.
 """
 
-import re
 import time
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from concurrent.futures import Executor
 from contextlib import ExitStack, contextmanager, suppress
 from datetime import UTC, datetime
-from functools import cache, partial
+from functools import partial
 from pathlib import Path, PurePosixPath
 from shlex import join, quote
 
@@ -31,7 +30,7 @@ from requorum.remote import Remote, RemoteError, harmless
 from requorum.remote.etcd_login import EtcdLogin
 from requorum.remote.transactions import read_failure
 from requorum.run.backup.continuity import RecordedRestore, ServingCluster, check_continuity
-from requorum.run.backup.lineage import find_bumps
+from requorum.run.backup.lineage import find_bumps, find_forced_revisions
 
 
 def open_remotes(inventory: Inventory, cleanup: ExitStack) -> dict[str, Remote]:
@@ -91,8 +90,8 @@ def describe_cluster(
         get=partial(get_keys, remotes[voter.name]),
         restore=restore,
         bumps=find_bumps(markers, ()),
+        forced_up_to=find_forced_revisions(markers),
         status=status,
-        find_last_recovery=cache(lambda: _find_last_recovery(reached, remotes, inventory.backup.directory)),
         runs=runs,
         peer_urls=tuple(sorted(url for member in voter.members for url in member.peer_urls)),
         running_since=_find_earliest_start(reached, cluster_id),
@@ -115,11 +114,11 @@ def _describe_restore(restore: Restore, marker: Marker) -> RecordedRestore:
     replayed = restore.replayed
     # With a named survivor, the operator may have discarded another history, of which there can be backups.
     is_chosen = marker.decided is not None and bool(Decisions.parse(marker.decided.flags).survivor)
-    is_salvage = replayed is not None and not (replayed.restore or replayed.rescued or is_chosen)
+    is_salvage = replayed is not None and not (replayed.restore or replayed.target or is_chosen)
     return RecordedRestore(
         snapshot=restore.snapshot,
         revision=max(restore.revision, restore.bump),
-        salvaged_up_to=restore.revision if is_salvage else 0,
+        salvaged_up_to=restore.forced_up_to or (restore.revision if is_salvage else 0),
         before_repeating=f"It has been restored before, so first remove {RESTORED_PATH} on every host.",
     )
 
@@ -130,18 +129,6 @@ def get_keys(remote: Remote, arguments: Sequence[str]) -> str:
     if result.exit != 0:
         raise read_failure(remote.name, "the first keys", result.stderr.strip().rpartition("\n")[2])
     return result.stdout
-
-
-def _find_last_recovery(reached: Iterable[HostFacts], remotes: Mapping[str, Remote], directory: PurePosixPath) -> str:
-    """The marker of a forced start is removed once the cluster is whole, but the recovery's backups stay."""
-    names = []
-    for facts in reached:
-        if facts.forced_by:
-            names.append(facts.forced_by.recovery)
-        with suppress(RemoteError):
-            listing = remotes[facts.name].run(harmless(f"ls -d {quote(str(directory))}/etcd-*"), seconds=20).stdout
-            names += re.findall(r"/etcd-(?:config|data-[\d.]+|snapshot-after)-(\d{8}T\d{6}Z)", listing)
-    return max(names, default="")
 
 
 _READY = "ready "

@@ -10,6 +10,7 @@ from requorum.hosts.diagnosis.bump import can_bump_in_database, find_absent_quor
 from requorum.hosts.diagnosis.lineage import unfinished_join_rollback
 from requorum.hosts.diagnosis.preflight.capacity import check_room_for_bump
 from requorum.hosts.diagnosis.preflight.requirements import check_etcdutl, check_sandbox
+from requorum.hosts.diagnosis.verdict.kept_data import describe_member_data
 from requorum.hosts.diagnosis.verdict.result import HostDiagnosis
 from requorum.hosts.facts.bump import (
     bump_of,
@@ -85,7 +86,7 @@ def _decide(run: Run) -> tuple[Bump | None, DatabaseBump | Restore | None]:
     # With a sandbox, the cluster keeps its IDs. Otherwise the bump takes a restore, with its own obstacles.
     if can_bump_in_database(survivor) and not _needs_new_wal(survivor, keep_tail=run.inventory.etcd.keep_tail):
         decision = decide(obstacles=no_room)
-        record = DatabaseBump(survivor.cluster_id or 0, revision, decision.amount)
+        record = DatabaseBump(survivor.cluster_id or 0, revision, decision.amount, _find_reach(survivor))
         return decision, record if decision.amount else None
     away = find_absent_quorum(run.marker.members, run.inventory.host_names, run.reached)
     decision = decide(absent_quorum=away, obstacles=[*check_etcdutl(survivor), *no_room])
@@ -118,6 +119,11 @@ def _is_lossless(run: Run, survivor: HostFacts, *, is_new_force: bool) -> bool:
     return diagnosis.is_lossless
 
 
+def _find_reach(survivor: HostFacts) -> int | None:
+    data = describe_member_data(survivor)
+    return data.highest_revision if data else None
+
+
 def _highest_revision(survivor: HostFacts, reached: list[HostFacts]) -> int:
     """Return the highest revision that is known to have existed."""
     revisions = [revision_of(facts) for facts in reached]
@@ -142,5 +148,6 @@ def _restore(run: Run, survivor: HostFacts, amount: int) -> Restore:
         token=f"requorum-{run.recovery}-after-{survivor.cluster_id or 0:x}",
         bump=amount,
         edits_database=not has_bump_flags(survivor),
+        forced_up_to=_find_reach(survivor),
         absent=tuple(name for name in run.inventory.host_names if name != survivor.name),
     )

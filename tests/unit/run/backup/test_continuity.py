@@ -10,6 +10,8 @@ from typing import Any
 
 import pytest
 
+from requorum.audit.journal.file import Journal
+from requorum.audit.journal.records import AssessedLoss, Confirmed, Run, VerdictGiven
 from requorum.etcd.identity import initial_cluster_id
 from requorum.etcd.restore import Restore, RestoredMember
 from requorum.etcd.snapshot import Replayed
@@ -336,36 +338,66 @@ def test_a_loss_is_found_among_the_backups_of_an_earlier_release(site: Site, lat
     assert site.advises(replace(later[-1], compacted=0), good)
 
 
-@pytest.mark.parametrize(
-    ("etcd", "is_explained"),
-    [
-        (BEHIND.having(cluster_id=7, restore=RecordedRestore(revision=20)), True),
-        (EMPTIED.having(cluster_id=7, restore=RecordedRestore(revision=20)), False),
-        (CAUGHT_UP.having(cluster_id=7, restore=RecordedRestore(revision=25, salvaged_up_to=25)), False),
-        (EMPTIED.having(restore=RecordedRestore()), False),
-        (replace(CAUGHT_UP, revision=1020).having(bumps=[PastBump(f"{CLUSTER_ID:x}", 20, 1000)]), True),
-        (CAUGHT_UP.having(bumps=[PastBump(f"{CLUSTER_ID:x}", 20, 1000)]), False),
-        (BEHIND.having(member_ids=frozenset({1, 8, 9}), find_last_recovery=lambda: "9"), True),
-        (BEHIND.having(member_ids=frozenset({1, 8, 9}), find_last_recovery=lambda: "1"), False),
-        (BEHIND.having(member_ids=frozenset({1, 2, 9}), find_last_recovery=lambda: "9"), False),
-        (EMPTIED.having(find_last_recovery=lambda: "9"), False),
-    ],
-    ids=[
-        "restore",
-        "emptied after a restore",
-        "emptied after a salvage",
-        "restore before the backup",
-        "bump",
-        "emptied after a bump",
-        "forced start",
-        "recovery before the backup",
-        "one replacement",
-        "emptied after a forced start",
-    ],
-)
+def bumped(etcd: Etcd, database: int, forced_up_to: int | None) -> Etcd:
+    """Return the cluster after a forced start whose WAL could take this database up to another revision."""
+    bump = PastBump(f"{CLUSTER_ID:x}", database, 1000)
+    known = {} if forced_up_to is None else {bump: forced_up_to}
+    return replace(etcd, revision=1030, compacted=1030).having(bumps=[bump], forced_up_to=known)
+
+
+FORCED_BEHIND = {
+    "with a bump": bumped(BEHIND, 20, 22),
+    "without a bump": BEHIND.having(member_ids=frozenset({1, 8, 9})),
+    "with new IDs": BUMPED.having(cluster_id=7, restore=RecordedRestore(revision=1000, salvaged_up_to=20)),
+}
+RECORDS = {
+    "restore": (BEHIND.having(cluster_id=7, restore=RecordedRestore(revision=20)), True),
+    "emptied after a restore": (EMPTIED.having(cluster_id=7, restore=RecordedRestore(revision=20)), False),
+    "emptied after a salvage": (
+        CAUGHT_UP.having(cluster_id=7, restore=RecordedRestore(revision=25, salvaged_up_to=25)),
+        False,
+    ),
+    "restore before the backup": (EMPTIED.having(restore=RecordedRestore()), False),
+    "bump of a database that had the writes": (bumped(BEHIND, 25, None), True),
+    "bump of a WAL that had the writes": (bumped(BEHIND, 20, 25), True),
+    "bump by an earlier release that has kept the last write": (bumped(GOOD, 20, None), True),
+    "emptied after a bump": (CAUGHT_UP.having(bumps=[PastBump(f"{CLUSTER_ID:x}", 20, 1000)]), False),
+}
+
+
+@pytest.mark.parametrize(("etcd", "is_explained"), RECORDS.values(), ids=RECORDS)
 def test_a_record_explains_only_its_own_loss(site: Site, etcd: Etcd, is_explained: bool) -> None:
     site.store(GOOD)
     assert (site.check(etcd) == "") == is_explained
+
+
+def test_a_bump_by_an_earlier_release_leaves_the_loss_unknown(site: Site) -> None:
+    site.store(GOOD)
+    assert site.check(bumped(BEHIND, 20, None)).startswith("It is unknown")
+
+
+@pytest.mark.parametrize("etcd", FORCED_BEHIND.values(), ids=FORCED_BEHIND)
+def test_a_recovery_does_not_hide_the_loss_of_a_backup(site: Site, etcd: Etcd) -> None:
+    good = site.store(GOOD)
+    assert site.advises(etcd, good)
+    outcome = site.back_up(etcd)
+    assert outcome.backup.manifest.lacks == (good.name,)
+    assert outcome.pruned.removed == []
+
+
+@pytest.mark.parametrize("etcd", FORCED_BEHIND.values(), ids=FORCED_BEHIND)
+@pytest.mark.parametrize("fault", [None, "only planned", "not confirmed", "another backup"])
+def test_only_a_confirmed_recovery_gives_up_a_backup(site: Site, tmp_path: Path, etcd: Etcd, fault: str | None) -> None:
+    good = site.store(GOOD)
+    (tmp_path / "runs/9").mkdir(parents=True)
+    journal = Journal(tmp_path / "runs/9/journal.jsonl")
+    journal.add(Run("9", "9", "prod", "plan" if fault == "only planned" else "recovery", "ada", "desk", (), (), "", ""))
+    loss = AssessedLoss("some", backup="prod-20200101T000000Z" if fault == "another backup" else good.name)
+    journal.add(VerdictGiven("lost", (), (), "a", "", ("a",), assessed_loss=loss))
+    journal.add(Confirmed("terminal", "ada", given=fault != "not confirmed"))
+    etcd = etcd.having(**etcd.facts, runs=tmp_path / "runs")
+    assert site.advises(etcd, good) == bool(fault)
+    assert site.back_up(etcd).pruned.removed == []
 
 
 def test_a_restore_does_not_explain_the_loss_of_its_own_snapshot(site: Site) -> None:
