@@ -102,7 +102,7 @@ def test_backups_from_a_schedule_to_a_total_loss(labs: Labs, tmp_path: Path) -> 
     lab.run("etcd-0", "dd if=/dev/zero of=/var/lib/etcd/member/snap/db bs=4096 count=8 conv=notrunc status=none")
     refused = run(lab, inventory=inventory)
     print(refused.output)
-    says = [f"{lab.hosts[0].name}:/backup/copy (", f"{second.directory} (", f"--restore '{third.directory}'"]
+    says = [f"{lab.hosts[0].name}:/backup/copy (", f"{second.directory} (", f"{third.directory} ("]
     assert_outcome(refused, exit=6, outcome="refused", verdict="unproven", says=says)
 
 
