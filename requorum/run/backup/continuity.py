@@ -120,7 +120,7 @@ def check_continuity(
             return [], ""
         if cluster is None:
             return [], "No member has quorum, so the cluster was not compared with its backups."
-        if _needs_older_backups(backups[0].manifest, cluster):
+        if any(_needs_older_backups(backup.manifest, cluster) for backup in backups):
             backups = store.backups()
     except OSError as error:
         return [], f"{location} cannot be listed, so the cluster was not compared with its backups: {error.strerror}."
@@ -129,7 +129,9 @@ def check_continuity(
 
 
 def _needs_older_backups(newest: Manifest, cluster: ServingCluster) -> bool:
-    return bool(newest.landmarks is None or newest.lacks or newest.uncompared or newest.cluster_id != cluster.hex_id)
+    if newest.landmarks is None or newest.cluster_id != cluster.hex_id:
+        return True
+    return bool(newest.lacks or newest.uncompared or newest.doubt)
 
 
 def find_continuity(backups: Sequence[Backup], cluster: ServingCluster, unread: Collection[str]) -> Continuity:
@@ -233,6 +235,8 @@ class _Judge:
         comparison = self._compare_with_records(backup) or self._compare(backup.name)
         if comparison.result is Result.NO_EVIDENCE and not is_restored and (sign := self._find_new_start(manifest)):
             comparison = Comparison(Result.LACKS, f"{sign}, and nothing shows that it was restored.")
+        if comparison.result is Result.LACKS and manifest.doubt and manifest.revision <= self._cluster.revision:
+            comparison = Comparison(Result.NO_EVIDENCE, "They differ, but the data in that backup is itself in doubt.")
         if comparison.result is Result.LACKS and self._is_given_up_since(backup):
             self._continuity.given_up.add(backup.name)
         elif comparison.result is Result.LACKS:
@@ -377,11 +381,20 @@ def _find_last_discard(runs: Path) -> str:
 
 
 def _choose_references(backups: Sequence[Backup]) -> list[Backup]:
-    """Return the newest backup, and those after which an earlier release may have backed up an emptied cluster."""
-    references = list(backups[:1])
-    for newer, older in pairwise(backups):
-        if newer.manifest.landmarks or older.manifest.cluster_id in newer.manifest.predecessors:
+    """Return the newest backup, and the older ones that it does not vouch for.
+
+    Its own data may be in doubt, or an earlier release may have backed up an emptied cluster without noticing.
+    """
+    in_future = [backup for backup in backups if backup.is_in_future]
+    dated = [backup for backup in backups if not backup.is_in_future]
+    references = [*dated[:1], *in_future[:1]]  # Either may be the newest.
+    for newer, older in pairwise(dated):
+        if newer.manifest.landmarks and not newer.manifest.doubt:
             break
+        if older.manifest.cluster_id in newer.manifest.predecessors:
+            break
+        if older.name in (*newer.manifest.lacks, *newer.manifest.given_up):
+            break  # That loss is recorded already.
         if older.manifest.landmarks or not _may_continue(older.manifest, newer.manifest):
             references.append(older)
     return references

@@ -212,7 +212,7 @@ class SnapshotSource:
         return replace(read_any(self._plain, str(url), lambda: self._temporary), modified_at=None)
 
     def _no_backup_at(self, url: S3Url, names: Sequence[str]) -> SnapshotError:
-        newest = open_backups(url, self._cluster).backups(_MAX_LISTED)
+        newest = open_backups(url, self._cluster).backups(_MAX_LISTED, unread={})
         if backups := [backup for backup in newest if backup.has_whole_snapshot()]:
             return _no_single_snapshot(str(url), "", list(map(describe_backup, backups)))
         summary = f"{url} has no {MANIFEST}, and contains no complete backup of the cluster {self._cluster}."

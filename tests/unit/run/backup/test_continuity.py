@@ -171,6 +171,20 @@ def test_what_cannot_be_compared_is_unknown(site: Site, etcd: Etcd) -> None:
     assert site.check(etcd).startswith("It is unknown")
 
 
+def test_a_backup_that_is_dated_in_the_future_does_not_hide_the_newest(site: Site) -> None:
+    good = site.store(GOOD)
+    site.hours = -48
+    site.store(BEHIND)
+    assert site.advises(BEHIND, good)
+
+
+def test_a_backup_in_doubt_neither_shows_a_loss_nor_hides_one(site: Site) -> None:
+    good = site.store(GOOD)
+    site.store(CAUGHT_UP, doubt="The members had different data.")
+    assert site.check(replace(GOOD, revision=50)).startswith("It is unknown")
+    assert site.advises(CAUGHT_UP, good)
+
+
 def test_later_backups_keep_the_alarm_and_the_good_copies(site: Site) -> None:
     older, good = site.store(BEHIND), site.store(GOOD)
     emptied_at = good.manifest.taken_at + timedelta(minutes=30)
