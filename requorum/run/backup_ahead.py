@@ -181,7 +181,7 @@ def put_backup_first[SomeDiagnosis: Diagnosis](
         plan_with: Returns the result of `consider_backups` for a run that has these further flags.
     """
     asked = add_decisions(UNDECIDED, refusal.problems)
-    if not asked.accept_loss or consent.allows(LossKind.NEWER_BACKUP) or not newest.result().backups:
+    if not _would_give_up_backup(asked) or consent.allows(LossKind.NEWER_BACKUP) or not newest.result().backups:
         return refusal
     ahead = plan_with(asked).plan(BackupAhead)
     if ahead.backup is None:
@@ -189,13 +189,17 @@ def put_backup_first[SomeDiagnosis: Diagnosis](
 
     problems = []
     for problem in refusal.problems:
-        if problem.decisions.accept_loss:
+        if _would_give_up_backup(problem.decisions):
             problem = replace(problem, remedy="", decisions=UNDECIDED)
         problems.append(problem)
     # A restore needs the remaining decisions too, such as `--lost`. The run that has them offers it.
     if not add_decisions(UNDECIDED, problems):
         problems.append(_ask_about(ahead.backup, ahead.summary, asked))
     return replace(refusal, advice=()).with_problems(problems)
+
+
+def _would_give_up_backup(advised: Decisions) -> bool:
+    return Consent(advised).allows(LossKind.NEWER_BACKUP)
 
 
 def was_given_up(backup: Backup, runs: Path) -> bool:

@@ -33,6 +33,7 @@ ENOUGH = {
     LossKind.HISTORY_BY_NAME: ["--survivor", REMEMBERED],
     LossKind.UNRELATED_CLUSTER: ["--accept-loss"],
     LossKind.NEWER_WAL: BOTH_ANYWHERE,
+    LossKind.NEWER_BACKUP: ["--accept-loss"],
     LossKind.UNVERIFIED_VOTER: BOTH_ANYWHERE,
     LossKind.DIVERGED_MEMBER: ["--accept-loss", "accept_loss:"],
     LossKind.DAMAGED_MEMBER: ["--accept-loss", REMEMBERED],

@@ -128,10 +128,10 @@ def test_the_command_works_before_the_encryption_after_its_failure_and_after_it(
     assert b"/changed\nhunter2\n" in paste(command)
 
     mistyped = replace(run.inventory, backup=replace(backup, encrypt_to=("age1wrong",)))
-    assert "are NOT encrypted" in settle_copies(folder, mistyped, is_finished=True)
+    assert "are NOT encrypted" in settle_copies(folder, mistyped)
     assert b"/changed\nhunter2\n" in paste(command)
 
-    assert "are encrypted" in settle_copies(folder, run.inventory, is_finished=True)
+    assert "are encrypted" in settle_copies(folder, run.inventory)
     assert b"/changed\nhunter2\n" in paste(command)
 
 
