@@ -109,6 +109,9 @@ class NewestBackups:
         except OSError as error:
             return self._describe_failure(error.strerror or str(error))
 
+        if self._inventory.backup.to and not listed and not unread:  # It may be an empty mount point.
+            return _Listing(failure=f"No backup was consulted, because {self._location} has none of this cluster.")
+
         reasons = {name: error.strerror or str(error) for name, error in unread.items()}
         backups = []
         for backup, fault in zip(listed, map_concurrently(_find_fault, listed), strict=True):
@@ -269,8 +272,8 @@ class _ByManifest(Comparison[Backup | KeptData]):
             return False  # The WAL has every entry that the backup has applied.
         if _has_later_users(manifest, kept):
             return True
-        # The WAL has more writes than the backup, so some have failed or were overwritten. Other writes may have followed.
-        return kept.revision < manifest.revision < kept.highest_revision
+        # The WAL's last writes may have failed or been overwritten, so that other writes have got their revisions.
+        return manifest.revision > kept.revision
 
 
 def _is_certain(manifest: Manifest, kept: KeptData) -> bool:

@@ -232,12 +232,13 @@ class _Judge:
         if not manifest.keys:
             return
         is_restored = self._is_restored_since(backup)
-        comparison = self._compare_with_records(backup) or self._compare(backup.name)
+        recorded = self._compare_with_records(backup)
+        comparison = recorded or self._compare(backup.name)
         if comparison.result is Result.NO_EVIDENCE and not is_restored and (sign := self._find_new_start(manifest)):
             comparison = Comparison(Result.LACKS, f"{sign}, and nothing shows that it was restored.")
         if comparison.result is Result.LACKS and manifest.doubt and manifest.revision <= self._cluster.revision:
             comparison = Comparison(Result.NO_EVIDENCE, "They differ, but the data in that backup is itself in doubt.")
-        if comparison.result is Result.LACKS and self._is_given_up_since(backup):
+        if comparison.result is Result.LACKS and self._is_given_up_since(backup, is_recorded=recorded is not None):
             self._continuity.given_up.add(backup.name)
         elif comparison.result is Result.LACKS:
             self._continuity.lacks[backup.name] = comparison.reason
@@ -261,13 +262,14 @@ class _Judge:
             if bump.revision >= revision:
                 continue
             forced_up_to = self._cluster.forced_up_to.get(bump)
-            if forced_up_to is None and self._compare(backup.name).result is not Result.AGREES:
-                reason = (
-                    f"A recovery has since forced a database at revision {bump.revision}. Its WAL may have had more."
-                )
-                return Comparison(Result.COMMON_ORIGIN, reason)
             if forced_up_to is not None and forced_up_to < revision:
                 return _describe_earlier_data(forced_up_to)
+            # The WAL may have had the backup's last writes, or other ones. Only the keys can show which.
+            comparison = self._compare(backup.name)
+            if comparison.result in (Result.AGREES, Result.LACKS, Result.NOT_ASKED):
+                return comparison
+            reason = f"A recovery has since forced a database at revision {bump.revision}. Its WAL may have had more."
+            return Comparison(Result.COMMON_ORIGIN, reason)
         return Comparison(Result.AGREES) if bumps else None
 
     def _find_new_start(self, manifest: Manifest) -> str:
@@ -323,18 +325,22 @@ class _Judge:
                 bumps.append(bump)
         return bumps
 
-    def _is_given_up_since(self, backup: Backup) -> bool:
-        """Return whether a recovery has named the backup in its loss, or has replaced a member that had other writes."""
+    def _is_given_up_since(self, backup: Backup, *, is_recorded: bool) -> bool:
+        """Return whether a recovery has named the backup in its loss, or has replaced a member that had other writes.
+
+        Args:
+            is_recorded: The members' records show that the cluster still has the data which a recovery has kept.
+        """
         cluster = self._cluster
         if cluster.runs is None:
             return False
-        if was_given_up(backup, cluster.runs):
-            return True
-        # A replacement keeps the cluster's ID. A bootstrap brings the first members back, and loses everything.
+        if is_recorded:
+            return was_given_up(backup, cluster.runs)
+        # A forced start and a replacement keep the cluster's ID. A bootstrap brings the first members back, and is a new loss.
         is_bootstrapped = initial_cluster_id(cluster.member_ids) == cluster.cluster_id
         if backup.manifest.cluster_id != cluster.hex_id or is_bootstrapped:
             return False
-        return _find_last_discard(cluster.runs) >= backup.manifest.stamp
+        return was_given_up(backup, cluster.runs) or _find_last_discard(cluster.runs) >= backup.manifest.stamp
 
     def _without_namesakes(self, backups: Sequence[Backup]) -> list[Backup]:
         """Leave out the backups of other clusters that have the same name and the same store."""

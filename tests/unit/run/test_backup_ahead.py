@@ -34,7 +34,8 @@ def in_term(term):
 MANIFESTS = {
     "older": ({"revision": 90, "consistent_index": 150}, ""),
     "in the WAL": ({"revision": 103, "consistent_index": 198, "checkpoint": in_term(3)}, ""),
-    "only an election since": ({"revision": 105, "consistent_index": 201, "checkpoint": in_term(4)}, ""),
+    "only an election since": ({"revision": 100, "consistent_index": 201, "checkpoint": in_term(4)}, ""),
+    "as many other writes": ({"revision": 105, "consistent_index": 201, "checkpoint": in_term(4)}, "may have writes"),
     "one more write": ({"revision": 106, "consistent_index": 201}, "has writes"),
     "after a bump": ({"revision": 10**12, "consistent_index": 190}, "has writes"),
     "some writes have failed": ({"revision": 103, "consistent_index": 205}, "may have writes"),
@@ -80,7 +81,7 @@ def test_an_abandoned_history_does_not_count_once_there_is_a_later_backup(tmp_pa
 
 
 def test_the_members_together_need_the_writes(tmp_path):
-    saved(tmp_path, 1, revision=105)
+    saved(tmp_path, 1, revision=100)
     lagging = replace(SURVIVOR, name="b", revision=7, highest_revision=7)
     assert consider(tmp_path, kept=[lagging, SURVIVOR]).acts
     assert not consider(tmp_path, kept=[lagging]).acts
@@ -103,6 +104,10 @@ def test_only_the_flag_accepts_the_loss(tmp_path):
 def test_a_request_for_older_data_is_not_questioned(tmp_path, asked, acts):
     saved(tmp_path, 1, revision=200)
     assert consider(tmp_path, request=asked, verdict=Verdict.RESTORE).acts == acts
+
+
+def test_an_empty_mount_point_does_not_count_as_consulted(tmp_path):
+    assert "No backup was consulted" in consider(tmp_path).loss
 
 
 def test_an_unconsulted_backup_is_stated_but_is_not_part_of_a_plan(tmp_path):

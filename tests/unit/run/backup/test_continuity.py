@@ -373,7 +373,8 @@ RECORDS = {
     ),
     "restore before the backup": (EMPTIED.having(restore=RecordedRestore()), False),
     "bump of a database that had the writes": (bumped(BEHIND, 25, None), True),
-    "bump of a WAL that had the writes": (bumped(BEHIND, 20, 25), True),
+    "bump of a WAL that had the writes": (bumped(GOOD, 20, 25), True),
+    "bump of a WAL that had other writes": (bumped(BEHIND, 20, 25), False),
     "bump by an earlier release that has kept the last write": (bumped(GOOD, 20, None), True),
     "emptied after a bump": (CAUGHT_UP.having(bumps=[PastBump(f"{CLUSTER_ID:x}", 20, 1000)]), False),
 }
@@ -411,6 +412,7 @@ def test_only_a_confirmed_recovery_gives_up_a_backup(site: Site, tmp_path: Path,
     journal.add(Confirmed("terminal", "ada", given=fault != "not confirmed"))
     etcd = etcd.having(**etcd.facts, runs=tmp_path / "runs")
     assert site.advises(etcd, good) == bool(fault)
+    assert site.advises(EMPTIED.having(runs=tmp_path / "runs"), good), "the decision does not cover the next loss"
     assert site.back_up(etcd).pruned.removed == []
 
 
