@@ -23,6 +23,7 @@ from requorum.common.request import Request
 from requorum.common.times import parse_time
 from requorum.etcd.bump import Bump
 from requorum.etcd.config.agreement import MemberSettings
+from requorum.etcd.tls.clocks import find_agreed_time
 from requorum.inventory import Inventory
 from requorum.inventory.ssh_config import current_user
 from requorum.remote import CommandEnded
@@ -156,6 +157,15 @@ class BaseRun(ABC):
     def began_at(self) -> datetime:
         """When this run began, to the second. It is the same in every process of the run."""
         return parse_time(self.since)
+
+    @property
+    def agreed_time(self) -> datetime:
+        """When this run began, by most clocks. The revision and the Raft index follow it, so one clock must not decide."""
+        return find_agreed_time(self.began_at, self.list_clock_offsets())
+
+    def list_clock_offsets(self) -> list[float]:
+        """Return how many seconds each clock that was read is ahead of the control node's."""
+        return []
 
     @property
     def bump(self) -> Bump | None:

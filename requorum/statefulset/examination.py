@@ -140,8 +140,10 @@ def _diagnose(run: StatefulSetRun, survey: Survey) -> Diagnosis:
     if work.rebuild and work.forecast:
         run.given = inspector.given
     offsets = {}
-    if (work.forecast or work.replacements) and not survey.marker:
+    if work.forecast or (work.replacements and not survey.marker):
         offsets = inspector.clocks(work.final_members)
+        run.clock_offsets = tuple(offset.certain for offset in offsets.values())
+    if not survey.marker:
         diagnosis = diagnosis.refused(check_clocks(offsets))
     sources = work.rebuild.sources if work.rebuild and work.forecast else ()
     idle = [survey.replicas[name] for name in sources if not survey.replicas[name].is_serving]
@@ -188,7 +190,7 @@ def _decide_bump(run: StatefulSetRun, diagnosis: Diagnosis) -> Bump | None:
         restored = work.rebuild.restored
         return Bump(restored.bump) if restored and restored.bump else None
     highest = max([work.forecast.highest_revision, *(volume.highest_revision for volume in run.volumes.values())])
-    amount = choose_amount(work.forecast.revision, highest, run.began_at)
+    amount = choose_amount(work.forecast.revision, highest, run.agreed_time)
     return decide_bump(run.inventory.etcd.bump_revision, amount, is_lossless=diagnosis.is_lossless)
 
 

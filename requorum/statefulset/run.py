@@ -97,6 +97,8 @@ class StatefulSetRun(BaseRun):
     surveyed: Survey | None = None
     volumes: Mapping[str, Volume] = field(default_factory=dict)
     """Those that the diagnosis has read."""
+    clock_offsets: tuple[float, ...] = ()
+    """Those of the members' nodes, if a rebuild or a replacement has read them."""
     version: str = ""
     """The version of etcd in the template's image, if a volume was read."""
     given: Snapshot | None = None
@@ -147,6 +149,9 @@ class StatefulSetRun(BaseRun):
                 settings = self.survey.workload.comparable_settings(name, replica.pod)
                 members.append(MemberSettings(name, version, settings, replica.is_serving, _advise_on_settings))
         return members
+
+    def list_clock_offsets(self) -> list[float]:
+        return list(self.clock_offsets)
 
     def executor(self, step: str) -> Executor:
         self.prepare_session()

@@ -3,7 +3,7 @@
 Invariant: a certificate is blamed for its dates only if the clocks of its host and of the control node both say so.
 """
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from datetime import datetime, timedelta
 
@@ -13,6 +13,7 @@ from requorum.etcd.tls.certificates import NOT_YET_VALID
 TOLERANCE_SECONDS = 60
 """Clocks that differ by no more than this agree on whether a certificate is valid."""
 
+_EARLIEST_YEAR = 2026
 _ABOUT_DATES = {"certificate-expired", "certificate-expiring", "kubernetes-certificate-expired", NOT_YET_VALID}
 
 Judge = Callable[[datetime], list[Problem]]
@@ -84,6 +85,20 @@ class Clock:
         if self.check() and _has_wrong_date(find_problems(self.control_time)):
             return list(dict.fromkeys([*self.check(), *problems]))
         return problems
+
+
+def find_agreed_time(control_time: datetime, offsets: Iterable[float]) -> datetime:
+    """Return the median of the control node's clock and of those that are so many seconds ahead of it.
+
+    Between two, the earlier one wins, because a revision that is too high stays so for good.
+    """
+    times = [control_time]
+    for offset in offsets:
+        is_same = abs(offset) <= TOLERANCE_SECONDS
+        times.append(control_time if is_same else control_time + timedelta(seconds=offset))
+    # A clock that was reset, or has never been set, shows a time from before this release.
+    plausible = sorted(time for time in times if time.year >= _EARLIEST_YEAR) or [control_time]
+    return plausible[(len(plausible) - 1) // 2]
 
 
 def _has_wrong_date(problems: list[Problem]) -> bool:

@@ -272,6 +272,9 @@ class Run(BaseRun):
         names = {*self.hosts(Role.AFFECTED), *self.hosts(Role.CA_HOSTS)}
         return [facts for name, facts in self.reached.items() if name in names]
 
+    def list_clock_offsets(self) -> list[float]:
+        return [facts.machine.clock_offset for facts in self.reached.values() if facts.machine.clock]
+
     def is_fenced(self, host: str) -> bool:
         return host in self.reached and self.reached[host].fenced
 
