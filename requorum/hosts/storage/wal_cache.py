@@ -6,6 +6,7 @@ The copies are temporary files without a name, so they disappear with the proces
 """
 
 import hashlib
+import io
 import os
 import pickle
 import sys
@@ -16,17 +17,15 @@ from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass, field
 from mmap import ACCESS_READ
-from pathlib import Path
 from typing import IO
 
-from requorum.common.files import atomic_file
 from requorum.etcd.storage.data_dir import WalScan
 from requorum.etcd.storage.wal.decode import Content, Padded
 from requorum.hosts.facts.state import wal_files
 from requorum.hosts.facts.state.abridged_wal import BEGINNING, Abridgement, FailedProofError, receive_abridged
 from requorum.hosts.facts.state.wal_files import NO_STAMP, Header, Known
+from requorum.hosts.storage.spool import Spool
 from requorum.remote import Remote, RemoteError, temp_directory, transfer
-from requorum.remote.channel import Sink
 from requorum.remote.watch import watch_read
 
 STALL_SECONDS = 300
@@ -194,13 +193,13 @@ def segments(
 
 def _update(copy: WalCopy, remote: Remote, wal_dir: str, newest: int, size: int, abridge_up_to: int) -> tuple[str, ...]:
     """Fetch what the copy lacks, and return the names of the segments. Raises FailedProofError and RemoteError."""
-    with temp_directory() as directory:
-        sent = directory / "wal"
+    with temp_directory() as directory, Spool(directory) as sent:
         command = wal_files.command(wal_dir, newest, copy.known(), abridge_up_to)
-        _download(remote, watch_read("Read the WAL", 0, command), sent, size)
+        # Unlike `Remote.fetch`, this computes no SHA-256, because each WAL record has a checksum.
+        script = watch_read("Read the WAL", 0, command)
+        remote.stream(script, sent.emptied, seconds=STALL_SECONDS, size=size, to=directory)
         try:
-            with sent.open("rb") as file:
-                return copy.receive(transfer.received(file))
+            return copy.receive(transfer.received(io.BufferedReader(sent)))
         except BaseException as error:
             copy.scans.clear()
             if not isinstance(error, transfer.MALFORMED):
@@ -213,16 +212,10 @@ def _update(copy: WalCopy, remote: Remote, wal_dir: str, newest: int, size: int,
             ) from None
 
 
-def _download(remote: Remote, script: str, to: Path, size: int) -> None:
-    """Save a script's output. Unlike `Remote.fetch`, this computes no SHA-256, because each WAL record has a checksum."""
-    with atomic_file(to, sync=False) as file:
-
-        def open_sink() -> Sink:
-            file.seek(0)
-            file.truncate()
-            return file
-
-        remote.stream(script, open_sink, seconds=STALL_SECONDS, size=size, to=to)
+def forget_all() -> None:
+    """Give back the room of every shared copy. A later read fetches its segments again."""
+    with _lock:
+        _copies.clear()
 
 
 def _copy_of(key: tuple[str, str]) -> WalCopy:

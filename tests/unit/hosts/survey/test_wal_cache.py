@@ -2,17 +2,19 @@
 
 import os
 import random
+import tempfile
 import time
 from dataclasses import replace
 from pathlib import Path
+from typing import IO
 
 import pytest
 
 from requorum.etcd.storage.data_dir import inspect_data
 from requorum.etcd.storage.wal.replay import Replay
 from requorum.hosts.facts.state.wal_files import FIRST as STEP
-from requorum.hosts.facts.state.wal_files import NO_STAMP, SETTLED_SECONDS
-from requorum.hosts.storage import wal_cache
+from requorum.hosts.facts.state.wal_files import NO_STAMP, SETTLED_SECONDS, Header
+from requorum.hosts.storage import spool, wal_cache
 from tests.unit.etcd.wal_writer import FIRST
 from tests.unit.hosts.survey.wal_host import DB, Member
 from tests.unit.local_shell import stand_in
@@ -137,3 +139,37 @@ def test_a_worker_continues_from_the_copies_of_its_parent(
     wal_cache.inherit(state)
     assert member.read() == first
     assert (member.transferred < 400, len(parsed)) == (is_intact, 200 if is_intact else 400)
+
+
+def test_a_download_gives_up_its_room_while_it_becomes_segments(
+    member: Member, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
+) -> None:
+    temporary = tmp_path / "tmp"
+    temporary.mkdir()
+    monkeypatch.setattr(tempfile, "tempdir", str(temporary))
+    monkeypatch.setattr(spool, "PART_BYTES", 1)
+    update = wal_cache.Segment.update
+    still_spooled = []
+
+    def update_and_measure(self: wal_cache.Segment, header: Header, stream: IO[bytes]) -> None:
+        update(self, header, stream)
+        still_spooled.append(sum(path.stat().st_size for path in temporary.glob("*/*")))
+
+    monkeypatch.setattr(wal_cache.Segment, "update", update_and_measure)
+    member.assert_as_if_fresh()
+    part = 100_000  # The fake host writes blocks of this size.
+    assert member.transferred > 4 * part
+    assert still_spooled[0] <= member.transferred - part
+    assert still_spooled[1] <= part
+
+
+def test_a_repeated_download_replaces_the_first(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(spool, "PART_BYTES", 4)
+    with spool.Spool(tmp_path) as sent:
+        for block in (b"first", b"try"):
+            sent.write(block)
+        sent.emptied()
+        for block in (b"se", b"cond", b"", b"try"):
+            sent.write(block)
+        assert sent.read() == b"secondtry"
+    assert list(tmp_path.iterdir()) == []
