@@ -6,17 +6,14 @@ from requorum.api import (
     LOST,
     Cluster,
     Host,
-    Problem,
     Role,
     action,
-    note_each,
     operations,
     postcondition,
     precondition,
     record_backup,
     require,
     step,
-    wait_for,
     wait_for_members,
     wait_until_healthy,
 )
@@ -28,13 +25,15 @@ from requorum.internal import (
     check_copy_intact,
     check_copy_owner,
     check_reaches_peer,
-    inspect_survivor,
-    is_survivor_unchecked,
+    inspection_of,
+    prepare_for_rescue,
     read_ahead,
     role,
     save_log,
     seconds_to_load,
+    unchecked_survivor,
     unhealthy_peers,
+    wait_for_same_data,
 )
 
 JOIN_ADVICE = (
@@ -44,36 +43,27 @@ JOIN_ADVICE = (
 
 
 @role
-def unchecked_survivor(roles: Roles) -> set[str]:
-    """Select the survivor if it is the only member, unless the survey has inspected its data."""
-    return set(roles.hosts(Role.SURVIVOR)) if is_survivor_unchecked(roles) else set()
-
-
-@role
 def late_joiners(roles: Roles) -> set[str]:
     """Select the joiners without data that were only fenced before the forced start."""
     return set(roles.hosts(Role.JOINERS)) & set(roles.hosts(Role.PREPARED_LATE))
 
 
-@step(49.1, "Inspect the survivor's data", on=unchecked_survivor, when=FROM_SURVIVOR, needs_login=False)
+@step(49.1, "Begin to inspect the survivor's data", on=unchecked_survivor, when=FROM_SURVIVOR, needs_login=False)
 def test_inspect_survivor(host: Host, cluster: Cluster) -> None:
-    """etcd does not notice a damaged value, and new members would copy it. This is the check of `requorum inspect`.
+    """etcd does not notice a damaged value. This is the check of `requorum inspect`, on the survivor's backup.
 
-    It takes long with large data, so the cluster accepts writes first.
+    It takes long with large data, so it runs beside the joins. Step 78.7 waits for its result.
     """
-    problems: list[Problem] = []
-    with precondition("the backed-up database and its WAL can be fetched"):
-        problems, remark = inspect_survivor(cluster)
-        note_each([remark])
+    inspection = inspection_of(cluster)
     # The run is about to end before step 58.5, and a rescue refuses a process that is still forced.
-    if problems and host.name in cluster.run.hosts(Role.RESTARTED_LAST):
+    if inspection.problems and cluster.run.changes and host.name in cluster.run.hosts(Role.RESTARTED_LAST):
         with action("restart etcd without --force-new-cluster", otherwise=host.etcd.log_advice) as executor:
-            current = host.etcd.read_facts("process")
-            executor.apply(operations.etcd.restart_if_forced(current, seconds_to_load(host.facts)))
-        with postcondition("the member serves a linearizable read", otherwise=host.etcd.log_advice):
-            wait_until_healthy(host.etcd)
-    with postcondition("the database is intact, and has the values that the WAL has"):
-        require(problems)
+            prepare_for_rescue(cluster, executor)
+        with postcondition("no earlier run has found the data damaged"):
+            require(inspection.problems)
+    with precondition("no earlier run has found the data damaged"):
+        require(inspection.problems)
+        inspection.start()
 
 
 @step(49.2, "Back up the joining host's configuration", on=late_joiners, when=LOST, parallel=True)
@@ -153,7 +143,7 @@ def test_join(host: Host, cluster: Cluster, authority: Authority) -> None:
             assert is_enabled(), f"{host.etcd_service.name} is not enabled."
         if join.needs_comparison:
             with postcondition("the member is in the survivor's cluster and has the same data", otherwise=JOIN_ADVICE):
-                wait_for(lambda: cluster.differing([survivor.name, host.name]), [], timeout=60)
+                wait_for_same_data(cluster, lambda: cluster.differing([survivor.name, host.name]), timeout=60)
 
 
 # Next, only in special cases:

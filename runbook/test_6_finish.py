@@ -12,6 +12,7 @@ from requorum.api import (
     operations,
     paths,
     postcondition,
+    precondition,
     require,
     step,
     wait_for,
@@ -23,13 +24,17 @@ from requorum.internal import (
     describe_volatile,
     finish_any_restore,
     finish_fetches,
+    inspection_of,
     inventory_cleanup_notes,
+    prepare_for_rescue,
     read_ahead,
     record_snapshot,
     remove_partial_copies,
     save_snapshot,
+    unchecked_survivor,
     upgrade_notes,
     verify_member_serves,
+    wait_for_same_data,
 )
 
 
@@ -72,7 +77,7 @@ def test_verify_member(host: Host, cluster: Cluster) -> None:
 def test_equal_data(cluster: Cluster, v2: V2Store) -> None:
     """Healthy members can still have different data (etcd issue 14009), so compare them at one revision."""
     with postcondition("all members have the same hash"):
-        wait_for(cluster.differing_members, [], timeout=15)
+        wait_for_same_data(cluster, cluster.differing_members, timeout=15)
     with postcondition("all members with the v2 API have the same v2 keys"):
         wait_for(v2.differing, [], timeout=15)
         note_each([v2.comparison_note])
@@ -129,6 +134,24 @@ def test_finish_fetches(cluster: Cluster) -> None:
 
 # Next, only in special cases:
 #   discarded_keys (78.5)
+
+
+@step(78.7, "Finish inspecting the survivor's data", on=unchecked_survivor, when=FROM_SURVIVOR, needs_login=False)
+def test_finish_inspection(cluster: Cluster) -> None:
+    """If the data is damaged, the markers stay, and the recovery is unfinished until a rescue has rebuilt the cluster.
+
+    Data that cannot be inspected, for lack of room or because a transfer fails, is left to the operator as a task.
+    """
+    inspection = inspection_of(cluster)
+    with precondition("the inspection has ended"):
+        inspection.finish()
+        note_each(inspection.tasks, topic="manual-task")
+        note_each([inspection.acceptance_note])
+    if inspection.problems:
+        with action("record the damage in the recovery marker") as executor:
+            prepare_for_rescue(cluster, executor)
+    with postcondition("no damage was found in the database, or between it and its WAL"):
+        require(inspection.problems)
 
 
 @step(79, "Remove the recovery marker", on=Role.AFFECTED, when=ACTS, parallel=True, needs_login=False)

@@ -99,7 +99,7 @@ from requorum.hosts.recovery.joins.stale_members import (
 )
 from requorum.hosts.recovery.roles import Roles, role
 from requorum.hosts.recovery.survivor_comparison import compare_with_backup, not_compared_note
-from requorum.hosts.recovery.survivor_damage import inspect_survivor, is_survivor_unchecked
+from requorum.hosts.recovery.survivor_damage import inspection_of
 from requorum.hosts.recovery.trials import requirement_notes, try_requirements
 from requorum.hosts.recovery.upgrade import upgrade_notes, verify_upgrade
 from requorum.hosts.runtimes.static_pod import probe as liveness_probe
@@ -107,6 +107,7 @@ from requorum.hosts.runtimes.static_pod.probe import probe_needs_all_members
 from requorum.internal import _forced_start as forced_start
 from requorum.internal._forced_start import begin_bumped_copy, force_copy_again
 from requorum.internal._host_state import fence_changes, finish_any_restore, marker_history, remove_partial_copies
+from requorum.internal._inspection import prepare_for_rescue, unchecked_survivor, wait_for_same_data
 from requorum.internal._join import Join
 from requorum.internal._preflight import (
     check_can_be_member,

@@ -12,6 +12,7 @@ from requorum.hosts.recovery.joins.join import Learner, showing_catch_up
 from requorum.hosts.recovery.roles import Role
 from requorum.internal import operations
 from requorum.internal._forced_start import force_copy_again
+from requorum.internal._inspection import prepare_for_rescue
 from requorum.plugin.steps.assertions import require
 from requorum.plugin.steps.step import note
 from requorum.plugin.steps.waiting import becomes_true, read_ahead, wait_for
@@ -83,7 +84,9 @@ class Join:
 
     def roll_back(self, executor: Executor) -> str:
         """Remove and fence the member again. If it has cost the cluster its quorum, force the survivor once more."""
-        return roll_back_join(self.etcd, self.cluster, executor, lambda: force_copy_again(self.cluster))
+        result = roll_back_join(self.etcd, self.cluster, executor, lambda: force_copy_again(self.cluster))
+        prepare_for_rescue(self.cluster, executor)  # Damage may be the cause, and the run ends here.
+        return result
 
     @property
     def needs_comparison(self) -> bool:

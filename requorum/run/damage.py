@@ -1,4 +1,4 @@
-"""The refusal to let new members copy the damaged database of a member that serves alone."""
+"""What to say about the damaged database of a member from which the others get their data."""
 
 from requorum.common import invocation
 from requorum.common.consent import LossKind, flags_for
@@ -18,9 +18,10 @@ def describe_skipped_write(version: str) -> str:
     return f"If etcd {version} was ever killed, its database may lack the write that it was applying."
 
 
-def describe_damaged_source(name: str, damage: str, last_resort: str = "") -> Problem:
+def describe_damaged_source(name: str, damage: str, last_resort: str = "", *, may_be_copied: bool = False) -> Problem:
     """Return the problem for what `inspect` has found. `last_resort` says how to go on with the damage, if that is possible."""
-    summary = f"Its database is damaged, so clients may read wrong values. No other member has copied it. {damage}"
+    copies = "Any member that has joined may have copied it." if may_be_copied else "No other member has copied it."
+    summary = f"Its database is damaged, so clients may read wrong values. {copies} {damage}"
     remedy = lines(
         "A rescue rebuilds the cluster with the values in the WAL, and shows any loss before it asks.",
         "It discards v2 keys, and writes that arrive while it runs. Stop the clients, and run:",

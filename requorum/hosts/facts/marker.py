@@ -174,6 +174,10 @@ class Marker:
     """The forced start is known to lose no acknowledged write, so clients need neither a bump nor a restart."""
     repairs: tuple[RepairWork, ...] = ()
     decided: Decided | None = None
+    uninspected: tuple[str, ...] = ()
+    """The hosts from whose data the cluster has continued before it was inspected. The recovery ends with that."""
+    damage: str = ""
+    """What that inspection has found."""
 
     @property
     def any_bump(self) -> DatabaseBump | Restore | None:

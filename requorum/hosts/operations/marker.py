@@ -156,6 +156,11 @@ def mark_join_rollback(facts: HostFacts, template: Marker, dropped: Member) -> l
     return [_write(facts, marker.PATH, marker_for(facts, replace(template, way_back=dropped.hex_id, forces=True)))]
 
 
+def mark_damage(facts: HostFacts, damage: str) -> list[Change]:
+    """Record that the survivor's data is damaged. A later run then knows that, even if it cannot inspect the data."""
+    return [_write(facts, marker.PATH, replace(facts.marker, damage=damage))] if facts.marker else []
+
+
 def remove_marker_after_abort(facts: HostFacts) -> list[Change]:
     """Remove this recovery's markers after an abort, and restore an earlier recovery's force marker."""
     force_marker = facts.forced_by

@@ -163,6 +163,34 @@ def role(select: Callable[[Roles], Collection[str]]) -> LocalRole:
     return made
 
 
+@role
+def uninspected_hosts(roles: Roles) -> set[str]:
+    """Select the hosts from whose data this recovery continues, although no survey has inspected it."""
+    if roles.diagnosis.verdict is Verdict.RESTORE:
+        return set()
+    hosts = {roles.diagnosis.survivor} if _is_survivor_unchecked(roles) else set()
+    markers = [facts.marker for facts in roles.reached.values() if facts.marker]
+    # Once hosts have joined, only the markers show where their data came from. One that was away may have an old marker.
+    recovery = max((marker.recovery for marker in markers), default="")
+    for marker in markers:
+        if marker.recovery == recovery:
+            hosts.update(marker.uninspected)
+    return hosts
+
+
+def _is_survivor_unchecked(roles: Roles) -> bool:
+    """Return whether the cluster is to continue from one member's data, which nothing has confirmed yet."""
+    diagnosis = roles.diagnosis
+    facts = roles.reached.get(diagnosis.survivor)
+    if facts is None or facts.database_damage is not None:
+        return False  # The survey has inspected it.
+    if {*diagnosis.members, *diagnosis.to_start} != {facts.name}:
+        return False  # Several members are compared with each other.
+    if facts.own_marker and facts.own_marker.restore:
+        return False  # Its data is a verified snapshot, and its backup has the data that was replaced.
+    return bool(diagnosis.joiners or diagnosis.to_start or roles.hosts(Role.UNVERIFIED_SURVIVOR))
+
+
 @dataclass(frozen=True)
 class Roles:
     """Assigns roles to hosts, from the survey and the diagnosis."""

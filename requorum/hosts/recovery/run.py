@@ -34,7 +34,7 @@ from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.facts.marker import Marker
 from requorum.hosts.facts.without_member import emptied_hosts, hosts_without_member
 from requorum.hosts.platform import Platform
-from requorum.hosts.recovery.roles import Role, Roles
+from requorum.hosts.recovery.roles import Role, Roles, uninspected_hosts
 from requorum.hosts.survey.comparisons.members import compare_members
 from requorum.hosts.survey.discovery.discover import Hints
 from requorum.hosts.survey.surveyor import ClientHostSurveyor, PendingRead, Surveyor
@@ -264,7 +264,13 @@ class Run(BaseRun):
         new = Marker(self.recovery, self.inventory.cluster, "", self.operator, self.name, plan=self.approved_plan)
         marker = make_marker(new, self.own_markers, self.current_diagnosis, self.reached)
         decided = record_decisions(self.inventory, self.survey, marker.survivor, self.own_markers)
-        return replace(marker, unseen=self._unreachable_since_force, decided=decided)
+        return replace(
+            marker,
+            unseen=self._unreachable_since_force,
+            decided=decided,
+            uninspected=self.hosts(uninspected_hosts),
+            damage=max((earlier.damage for earlier in self.own_markers), default=""),
+        )
 
     @property
     def backed_up(self) -> list[HostFacts]:

@@ -127,9 +127,13 @@ def describe_missing_copy(cluster: Cluster, content: str) -> str:
     return f"{location} contains no copy of its {content} from before the forced start"
 
 
-def find_in_last_copy(cluster: Cluster, kind: Literal["data", "v2"], file: str) -> str:
-    """Return the path of a file in this recovery's last backup before the forced start; empty if there is none."""
-    paths, remote = cluster.backup, cluster.run.remotes[cluster.survivor.name]
+def find_in_last_copy(cluster: Cluster, kind: Literal["data", "v2"], file: str, host: str = "") -> str:
+    """Return the path of a file in this recovery's last backup before the forced start; empty if there is none.
+
+    The backup is that of `host`, or of the survivor.
+    """
+    paths = cluster.backup
+    remote = cluster.run.remotes[host or cluster.survivor.name]
     directory, glob = shlex.quote(str(paths.directory)), f"etcd-{kind}-*{shlex.quote(paths.recovery)}/{file}"
     listing = remote.run(harmless(f"cd {directory} && ls -d {glob} 2>/dev/null || true"), seconds=30)
     pattern = re.compile(rf"etcd-{kind}-(?:(\d+)\.(\d+)-)?{re.escape(paths.recovery)}/{file}")

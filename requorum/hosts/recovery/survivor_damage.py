@@ -1,70 +1,195 @@
-"""Inspect the data of a cluster's only member before other members copy it. Changes nothing.
+"""Inspect the data of a cluster's only member while the other hosts join it. Changes nothing.
 
-A backup on its host is inspected, because etcd does not write to that. A comparison with the backup cannot show this
-damage, since both have it.
+Invariant: no join waits for the inspection, and the recovery does not finish before it. The markers record that it is
+pending, and any damage that it has found, so that holds for a resumed run too.
+
+A backup on the member's host is inspected, because etcd does not write to that. A comparison with the backup cannot
+show this damage, since both have it.
 """
 
+import os
 import posixpath
-from dataclasses import replace
+import tempfile
+from concurrent.futures import Future
+from contextlib import suppress
+from dataclasses import dataclass, replace
+from functools import partial
 
+from requorum.common import invocation
 from requorum.common.consent import LossKind, flags_for
 from requorum.common.problems import Problem
+from requorum.common.text import size
+from requorum.common.wording import as_sentence, command, lines
 from requorum.etcd.storage.errors import DataError
+from requorum.hosts.recovery.background import Background
 from requorum.hosts.recovery.fixtures.cluster import Cluster
-from requorum.hosts.recovery.roles import Role, Roles
+from requorum.hosts.recovery.run import Run
 from requorum.hosts.recovery.survivor_comparison import find_in_last_copy
+from requorum.hosts.storage import wal_cache
 from requorum.hosts.survey.damage import find_damage
-from requorum.remote import UnexpectedOutputError
+from requorum.offline.local_disk import measure_locally
+from requorum.remote import LocalDiskFullError, Remote, RemoteError, temp_directory
+from requorum.remote.temp_dir import CONTROL_NODE_LABEL
 from requorum.run.damage import describe_damaged_source
 from requorum.run.verdict import Verdict
+lazy from requorum.remote.ssh_commands import archive_commands
+
+RESERVE = 32 << 20
+"""The bytes that an inspection leaves free for the journal and the report."""
+_COPIES_BESIDE_JOINS = 3
+"""The data, the database as it was compressed for a slow link, and the backups that are fetched meanwhile."""
 
 
-def is_survivor_unchecked(roles: Roles) -> bool:
-    """Return whether the cluster is to continue from one member's data, which nothing has confirmed yet."""
-    diagnosis = roles.diagnosis
-    facts = roles.reached.get(diagnosis.survivor)
-    if facts is None or facts.database_damage is not None:
-        return False  # The survey has inspected it.
-    if {*diagnosis.members, *diagnosis.to_start} != {facts.name}:
-        return False  # Several members are compared with each other.
-    if facts.own_marker and facts.own_marker.restore:
-        return False  # Its data is a verified snapshot, and its backup has the data that was replaced.
-    return bool(diagnosis.joiners or diagnosis.to_start or roles.hosts(Role.UNVERIFIED_SURVIVOR))
+@dataclass(frozen=True)
+class _Backup:
+    """A backed-up database on a host, and a WAL that has its writes."""
+
+    host: str
+    database: str
+    wal_dir: str
+    size: int
+    """An estimate of the bytes in both."""
+
+    def find_damage(self, remote: Remote) -> str:
+        return find_damage(remote, self.database, self.wal_dir, self.size, is_copy=True)
 
 
-def inspect_survivor(cluster: Cluster) -> tuple[list[Problem], str]:
-    """Return a problem if the survivor's database is damaged, and a note if that is accepted or unknown."""
-    if not cluster.run.changes:
-        return [], ""  # Only a recovery has made the backup.
-    name = cluster.survivor.name
-    database, wal_dir = _locate_backup(cluster)
-    if not database:
-        return [], f"The data of {name} was not compared with its WAL, because its backup is gone."
-    accept = flags_for(LossKind.DIFFERENCE, "v3")
-    is_accepted = cluster.run.inventory.consent.allows(LossKind.DIFFERENCE, naming=["v3"])
-    size = cluster.survivor.surveyed.machine.data_used
-    try:
-        damage = find_damage(cluster.run.remotes[name], database, wal_dir, size, is_copy=True)
-    except DataError as error:
-        raise UnexpectedOutputError(name, expected=f"all of {database}", found=str(error), advice="Rerun.") from None
-    if not damage:
-        return [], ""
-    if is_accepted:
-        return [], f"`{accept}` accepts this damage on {name}: {damage}"
-    last_resort = f"Only if the true data cannot be had, rerun with `{accept}` to keep the database as it is."
-    return [describe_damaged_source(name, damage, last_resort)], ""
+class SurvivorInspection:
+    """The inspection of the data that `Marker.uninspected` names. Get it with `inspection_of`."""
+
+    def __init__(self, run: Run) -> None:
+        self._run = run
+        self._cluster = Cluster(run)
+        self._started: dict[str, Future[str]] = {}
+        self._has_finished = False
+        self._damage = run.marker.damage
+        self.tasks: list[str] = []
+        """What `finish` could not inspect, and how the operator can."""
+
+    def start(self) -> None:
+        """Begin in the background, if that cannot disturb the joins. Otherwise `finish` does the work."""
+        run = self._run
+        if run.mode != "recovery" or self._damage:
+            return
+        if run.controller != os.getpid():
+            return  # The step that needs the result may run in another worker.
+        for host in run.marker.uninspected:
+            with suppress(RemoteError, OSError):
+                backup = self._locate_backup(host)
+                room = measure_locally(tempfile.gettempdir())
+                # A full disk would fail the steps that read data or write the journal.
+                if backup and room.has_space_for(_COPIES_BESIDE_JOINS * backup.size + RESERVE):
+                    self._started[host] = run.resource(Background, Background).start(host, backup.find_damage)
+
+    def finish(self) -> None:
+        """Wait for the result. Data that cannot be inspected adds to `tasks`, and is no error."""
+        if self._has_finished or self._run.mode != "recovery":  # Only a recovery has made the backup.
+            return
+        for host in self._run.marker.uninspected:
+            self._damage = self._damage or self._inspect(host)
+        self._has_finished = True
+
+    @property
+    def damage(self) -> str:
+        """What this run or an earlier one has found so far; empty if nothing. This never waits."""
+        for future in self._started.values():
+            if future.done() and not future.exception():
+                self._damage = self._damage or future.result()
+        return self._damage
+
+    @property
+    def problems(self) -> list[Problem]:
+        """The `damage`, unless the operator has accepted it."""
+        if not self.damage or self._is_accepted:
+            return []
+        last_resort = (
+            f"Only if the true data cannot be had, rerun with `{_accept_flag()}` to keep the database as it is."
+        )
+        survivor = self._cluster.survivor.name
+        return [describe_damaged_source(survivor, self.damage, last_resort, may_be_copied=True)]
+
+    @property
+    def acceptance_note(self) -> str:
+        """The `damage`, if the operator has accepted it."""
+        if not self.damage or not self._is_accepted:
+            return ""
+        return f"`{_accept_flag()}` accepts this damage on {self._cluster.survivor.name}: {self.damage}"
+
+    @property
+    def _is_accepted(self) -> bool:
+        return self._run.inventory.consent.allows(LossKind.DIFFERENCE, naming=["v3"])
+
+    def _inspect(self, host: str) -> str:
+        """Return the damage in a host's backup; empty if there is none, or if it cannot be inspected."""
+        if host in self._started:
+            with suppress(RemoteError, DataError):  # The disk and the link are free now, so it is tried again.
+                return self._started[host].result()
+        backup = None
+        try:
+            backup = self._locate_backup(host)
+            if backup:
+                wal_cache.forget_all()  # The survey's copies would take the room for the same segments.
+                self._require_room(backup)
+                return backup.find_damage(self._run.remotes[host])
+            reason = "Its backup is gone." if host in self._run.reached else "The host is unreachable."
+        except LocalDiskFullError as error:
+            reason = f"TMPDIR on the control node has no room for it: {as_sentence(error.found)}"
+        except RemoteError as error:
+            reason = f"It could not be fetched: {as_sentence(error.found)}"
+        except DataError as error:
+            reason = f"It could not be fetched: {as_sentence(str(error))}"
+        summary = f"The data of {host}, from which the cluster continues, was not inspected for damage. {reason}"
+        self.tasks.append(lines(summary, self._advise_inspection(backup) if backup else ""))
+        return ""
+
+    def _require_room(self, backup: _Backup) -> None:
+        """Raise LocalDiskFullError if the inspection could fill the disk of the journal. On any other, it is just tried."""
+        with temp_directory() as directory:
+            if directory.stat().st_dev != self._run.folder.stat().st_dev:
+                return
+            room = measure_locally(directory)
+        needed = backup.size + RESERVE
+        if not room.has_space_for(needed):
+            found = f"It needs {size(needed)} in {directory.parent}."
+            raise LocalDiskFullError(CONTROL_NODE_LABEL, expected="room for the data", found=found, advice="")
+
+    def _advise_inspection(self, backup: _Backup) -> str:
+        archive = f"etcd-data-{self._run.recovery}.tar.gz"
+        operands = []
+        for path in (backup.database, backup.wal_dir):
+            operands += ["-C", *posixpath.split(posixpath.normpath(path))]
+        return lines(
+            f"To inspect it, run this in a directory with {size(2 * backup.size)} free:",
+            *map(command, archive_commands(self._run.inventory.host(backup.host), operands, archive)),
+            command(f"TMPDIR=. {invocation.subcommand(f'inspect {archive}')}"),
+            "If that finds the database damaged, rebuild the cluster with `--rescue`.",
+        )
+
+    def _locate_backup(self, host: str) -> _Backup | None:
+        """Return a host's backup of this recovery; None if there is none. Raises RemoteError."""
+        cluster = self._cluster
+        paths = cluster.backup
+        facts = self._run.reached.get(host)
+        if facts is None:
+            return None
+        backup = partial(_Backup, host, size=facts.machine.data_used)
+        is_survivor = host == cluster.survivor.name
+        if is_survivor and cluster.diagnosis.verdict is Verdict.LOST:
+            return backup(str(paths.database(facts)), str(paths.wal(facts)))
+        database = find_in_last_copy(cluster, "data", "member/snap/db", host)
+        if database:  # It was made before a start, or by an earlier run before the forced start.
+            copy = posixpath.relpath(database, paths.directory).partition("/")[0]
+            position = copy.removeprefix("etcd-data-").removesuffix(paths.recovery)
+            return backup(database, str(replace(paths, position=position).wal(facts)))
+        if is_survivor and facts.api.is_healthy:
+            return backup(str(paths.snapshot("before", facts) / "snapshot.db"), facts.conf.wal_dir)
+        return None
 
 
-def _locate_backup(cluster: Cluster) -> tuple[str, str]:
-    """Return the survivor's backed-up database and a WAL that has its writes. The first is empty if there is none."""
-    facts, paths = cluster.survivor.surveyed, cluster.backup
-    if cluster.diagnosis.verdict is Verdict.LOST:
-        return str(paths.database(facts)), str(paths.wal(facts))
-    database = find_in_last_copy(cluster, "data", "member/snap/db")
-    if database:  # It was made before a start, or by an earlier run before the forced start.
-        copy = posixpath.relpath(database, paths.directory).partition("/")[0]
-        position = copy.removeprefix("etcd-data-").removesuffix(paths.recovery)
-        return database, str(replace(paths, position=position).wal(facts))
-    if facts.api.is_healthy:
-        return str(paths.snapshot("before", facts) / "snapshot.db"), facts.conf.wal_dir
-    return "", ""
+def inspection_of(cluster: Cluster) -> SurvivorInspection:
+    """Return the inspection that the steps of this process share."""
+    return cluster.run.resource(SurvivorInspection, SurvivorInspection)
+
+
+def _accept_flag() -> str:
+    return str(flags_for(LossKind.DIFFERENCE, "v3"))

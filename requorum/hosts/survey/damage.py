@@ -1,7 +1,7 @@
 """Find the damage in a member's database that only `inspect` sees, such as a value that differs from its WAL.
 
-Invariant: no member takes data that `inspect` calls damaged. Small data is inspected here, before the verdict is final.
-That would prolong the outage with large data, which `recovery/survivor_damage.py` inspects before the first join.
+Invariant: no recovery finishes with data that `inspect` calls damaged. Small data is inspected here, before the verdict is
+final. That would prolong the outage with large data, which `recovery/survivor_damage.py` inspects beside the joins.
 """
 
 from concurrent.futures import wait
@@ -65,7 +65,7 @@ def inspect_member(remote: Remote, facts: HostFacts) -> HostFacts:
     except LocalDiskFullError:
         raise
     except RemoteError, DataError:
-        return facts  # The step before the first join tries again, when a failure no longer keeps the cluster down.
+        return facts  # It is tried again beside the joins, when a failure no longer keeps the cluster down.
     return with_damage(facts, damage)
 
 

@@ -2,18 +2,20 @@
 
 import random
 
+import pytest
+
+from lab import Lab
 from requorum.hosts.survey.damage import SMALL_BYTES
 from tests.rehearsal.conftest import Labs
 from tests.rehearsal.helpers.restores import KEYS, assert_succeeded, keys_of, put
-from tests.rehearsal.helpers.runbook_runs import run
+from tests.rehearsal.helpers.runbook_runs import Done, run
 
 KEY = KEYS + b"payee"
 VALUE = "account-11111111"
 FILLER_BYTES = 500_000
 
 
-def test_no_host_joins_until_the_printed_rescue_has_the_true_value(labs: Labs) -> None:
-    lab = labs()
+def lose_quorum_with_wrong_value(lab: Lab) -> None:
     survivor = lab.host("etcd-0")
     put(lab, survivor, KEY, VALUE.encode())
     for number in range(SMALL_BYTES // FILLER_BYTES):
@@ -25,11 +27,25 @@ def test_no_host_joins_until_the_printed_rescue_has_the_true_value(labs: Labs) -
         database.seek(0)
         database.write(content.replace(VALUE.encode(), VALUE.upper().encode()))
 
-    stopped = run(lab)
+
+def assert_asks_for_rescue(stopped: Done) -> None:
     assert stopped.exit == 1, stopped.output
     assert "has other writes than the WAL" in stopped.flat
     assert "--rescue --accept-loss" in stopped.flat
 
-    assert_succeeded(run(lab, "--rescue", "--accept-loss"), "3 of 3 members")
+
+@pytest.mark.parametrize(("past", "members"), [(True, 3), (False, 1)], ids=["sends-database", "sends-wal"])
+def test_the_recovery_is_unfinished_until_the_printed_rescue_has_the_true_value(
+    labs: Labs, past: bool, members: int
+) -> None:
+    """A new cluster's leader sends its whole WAL. The first joiner then differs from it, and is removed again."""
+    lab = labs(past=past)
+    lose_quorum_with_wrong_value(lab)
+
+    assert_asks_for_rescue(run(lab, is_watched=False))
+    assert len(lab.etcdctl("etcd-0", "member list").stdout.splitlines()) == members
+    assert_asks_for_rescue(run(lab, is_watched=False))
+
+    assert_succeeded(run(lab, "--rescue", "--accept-loss", is_watched=False), "3 of 3 members")
     for host in lab.hosts:
         assert keys_of(lab, host)[KEY].value == VALUE.encode()

@@ -1,22 +1,18 @@
-"""No member copies a value that differs from its WAL. hazards.py has the cases in which the member does not serve."""
+"""No member copies a value that differs from its WAL. hazards.py has the cases in which the member does not serve.
+
+tests/unit/hosts/recovery/test_survivor_damage.py has those in which hosts join during the inspection.
+"""
 
 import tarfile
-import threading
 from dataclasses import replace
 from pathlib import Path
 
 import pytest
 
 from requorum.common.decisions import UNDECIDED, Decisions
-from requorum.hosts.recovery.fixtures.cluster import Cluster
-from requorum.hosts.recovery.survivor_damage import inspect_survivor
-from requorum.hosts.storage import wal_cache
-from requorum.hosts.survey import damage
-from runbook.test_5_rejoin import unchecked_survivor
 from tests.unit.run.snapshots.snapshot_files import outcome
 from tests.unit.safeguards.deployments import FAKES
-from tests.unit.safeguards.hazards import BAD_VALUE, CURRENT, EMPTIED, OTHER_CLUSTER, serving, stopped
-from tests.unit.safeguards.outcome import Result
+from tests.unit.safeguards.hazards import BAD_VALUE, CURRENT, OTHER_CLUSTER, serving, stopped
 from tests.unit.safeguards.situation import NAMES, Data, Situation
 
 ALONE = replace(OTHER_CLUSTER, owner="etcd-2")
@@ -45,56 +41,6 @@ def test_a_statefulset_offers_to_rescue_a_damaged_member_that_serves_alone(tmp_p
     [error] = FAKES["statefulset"](serving_alone(BAD_ALONE), tmp_path, monkeypatch).recover().errors
     assert OTHER_WRITES in error
     assert "--rescue" in error
-
-
-def inspect_before_join(situation: Situation, tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
-    """Return the result of the step before the first join, once the earlier steps have made their backups."""
-    monkeypatch.setattr("requorum.hosts.survey.damage.SMALL_BYTES", 0)
-    with FAKES["service"](situation, tmp_path, monkeypatch)._examine("recovery", situation.flags, Result()) as managed:
-        cluster = Cluster(managed.run)
-        facts = cluster.survivor.surveyed
-        assert managed.run.hosts(unchecked_survivor) == (facts.name,)
-        member = situation.member(facts.name)
-        disk = managed.run.remotes[facts.name]._disk
-        disk.update(member.files(facts.name, str(cluster.backup.data(facts))))
-        disk[f"{cluster.backup.snapshot('before', facts)}/snapshot.db"] = member.data.snapshot(facts.name)
-        monkeypatch.setattr("requorum.hosts.recovery.survivor_damage.find_in_last_copy", lambda *arguments: "")
-        return inspect_survivor(cluster)
-
-
-@pytest.mark.parametrize(
-    "situation",
-    [Situation((stopped(BAD_VALUE), EMPTIED, EMPTIED)), serving_alone(BAD_ALONE)],
-    ids=["forced", "serving"],
-)
-def test_no_host_joins_large_data_with_a_wrong_value(situation, tmp_path, monkeypatch):
-    [problem], _ = inspect_before_join(situation, tmp_path, monkeypatch)
-    assert problem.code == "data-damaged"
-    assert OTHER_WRITES in problem.summary
-    assert "--rescue" in problem.remedy
-
-
-@pytest.mark.parametrize(
-    "situation", [Situation((stopped(), EMPTIED, EMPTIED)), serving_alone(ALONE)], ids=["forced", "serving"]
-)
-def test_hosts_join_large_data_that_is_intact(situation, tmp_path, monkeypatch):
-    assert inspect_before_join(situation, tmp_path, monkeypatch) == ([], "")
-
-
-def test_a_backups_database_and_wal_are_fetched_at_once(tmp_path, monkeypatch):
-    both = threading.Barrier(2, timeout=30)
-
-    def meeting(function):
-        def meet_and_call(remote, path, *arguments, **options):
-            if path.startswith("/backup"):
-                both.wait()
-            return function(remote, path, *arguments, **options)
-
-        return meet_and_call
-
-    monkeypatch.setattr(damage, "fetch_database", meeting(damage.fetch_database))
-    monkeypatch.setattr(wal_cache, "segments", meeting(wal_cache.segments))
-    assert inspect_before_join(Situation((stopped(), EMPTIED, EMPTIED)), tmp_path, monkeypatch) == ([], "")
 
 
 def save_member(data: Data, directory: Path) -> None:
