@@ -156,6 +156,8 @@ class SurvivorInspection:
     def _advise_inspection(self, backup: _Backup) -> str:
         archive = f"etcd-data-{self._run.recovery}.tar.gz"
         operands = []
+        if (name := posixpath.basename(backup.database)) != "db":
+            operands.append(f"--transform=s/^{name}$/db/")  # Only by that name does it belong to the WAL.
         for path in (backup.database, backup.wal_dir):
             operands += ["-C", *posixpath.split(posixpath.normpath(path))]
         return lines(

@@ -12,6 +12,7 @@ from typing import Any
 
 import pytest
 
+from requorum.cli import main
 from requorum.common.decisions import Decisions
 from requorum.common.threads import start_daemon
 from requorum.hosts.diagnosis.verdict.diagnose import diagnose
@@ -26,6 +27,7 @@ from requorum.hosts.recovery.survivor_damage import SurvivorInspection, inspecti
 from requorum.hosts.storage import wal_cache
 from requorum.hosts.survey import damage
 from requorum.internal import _inspection, unchecked_survivor, wait_for_same_data
+from requorum.inventory.model import Host
 from requorum.plugin.steps.assertions import ProblemsFoundError
 from requorum.remote import RemoteError, ssh_commands
 from requorum.remote.probes.disk import Room
@@ -166,6 +168,33 @@ def test_data_that_cannot_be_fetched_is_a_task(
     assert reason in task
     assert f"-C {cluster.backup.data(cluster.survivor.surveyed)}/member/snap db" in task
     assert f"inspect etcd-data-{cluster.recovery}.tar.gz" in task
+
+
+@pytest.mark.parametrize("situation", [DAMAGED, DAMAGED_SERVING], ids=["forced", "serving"])
+def test_inspect_finds_the_damage_in_the_advised_archive(
+    situation: Situation,
+    backed_up: Prepare,
+    tmp_path: Path,
+    monkeypatch: pytest.MonkeyPatch,
+    capsys: pytest.CaptureFixture[str],
+) -> None:
+    cluster = backed_up(situation)
+    archive = tmp_path / "data.tar.gz"
+
+    def pack(host: Host, operands: list[str], file_name: str) -> list[str]:
+        for path, content in cluster.run.remotes[host.name]._disk.items():
+            file = Path(f"{tmp_path}/host{path}")
+            file.parent.mkdir(parents=True, exist_ok=True)
+            file.write_bytes(content)
+        below_root = [f"{tmp_path}/host{word}" if word.startswith("/") else word for word in operands]
+        subprocess.run(["tar", "-czf", archive, *below_root], check=True)
+        return []
+
+    monkeypatch.setattr(survivor_damage, "archive_commands", pack)
+    set_free_space(monkeypatch, 0)
+    assert inspect(cluster).tasks
+    main(["inspect", str(archive)])
+    assert OTHER_WRITES in " ".join(capsys.readouterr().out.split())
 
 
 def test_the_journals_disk_is_never_filled(backed_up: Prepare, monkeypatch: pytest.MonkeyPatch) -> None:
