@@ -253,16 +253,18 @@ def test_the_prediction_matches_etcd(etcds: list[Etcd], inspect: Inspect, tmp_pa
     assert wrong == []
 
 
-@pytest.mark.parametrize(("value", "older"), [(b"X" * 100, 1), (bytes(100), 0)], ids=["other bytes", "zeros"])
-def test_a_changed_value_is_found_at_the_start_of_a_wal(etcds: list[Etcd], tmp_path: Path, value: bytes, older: int):
-    """Few older entries show that the WAL covers the write, and it might have failed."""
+@pytest.mark.parametrize("value", [b"X" * 100, bytes(100)], ids=["other bytes", "zeros"])
+def test_a_changed_value_is_found_at_the_start_of_a_wal(etcds: list[Etcd], tmp_path: Path, value: bytes) -> None:
+    """The write might have failed, and one older entry shows that the WAL covers it."""
     with Cluster.of(etcds[-1], tmp_path, 1) as cluster:
         [one] = cluster.members
-        create_keys(one, b"a", b"b", b"c", b"d")
+        create_keys(one, b"a")
+        one.client(30).call("kv/put", key=b64(b"first"), value=b64(b"certain"))
+        create_keys(one, b"b", b"c", b"d")
         stop(one)
         image = (one.data / "member/snap/db").read_bytes()
         [stretch] = read_remains("", [(path.name, path.read_bytes()) for path in one.data.rglob("*.wal")]).stretches
-    stretch = stretch.between(next(entry.index for entry in stretch if b"c" * 100 in entry.data) - older, stretch.last)
+    stretch = stretch.between(next(entry.index for entry in stretch if b"certain" in entry.data), stretch.last)
     assert is_produced_by(image, stretch) is True
     assert is_produced_by(image.replace(b"c" * 100, value), stretch) is False
 
@@ -283,6 +285,7 @@ def test_a_forced_start_excuses_only_the_writes_before_it(etcds: list[Etcd], tmp
         lost.kill()
         survivor.start([survivor], "--force-new-cluster")
         until("the forced member", survivor.serves)
+        survivor.client(30).call("kv/put", key=b64(b"first"), value=b64(b"certain"))
         create_keys(survivor, b"u", b"v", b"w")
         stop(survivor)
         image = (survivor.data / "member/snap/db").read_bytes()

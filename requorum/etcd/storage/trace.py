@@ -10,9 +10,9 @@ in the entry's bytes. Only the entries for which that does not settle the matter
 import re
 from array import array
 from collections.abc import Iterator
-from itertools import islice
 from mmap import mmap
 
+from requorum.etcd.storage.auth_store import WRITE
 from requorum.etcd.storage.backend import Db, find_buckets, revision_of
 from requorum.etcd.storage.bolt_pages import HEAD, Bucket, Meta, newest_meta
 from requorum.etcd.storage.bolt_reader import Image, leaves, scan
@@ -20,7 +20,6 @@ from requorum.etcd.storage.mvcc import EQUAL, MAX_LEASE_SECONDS, MOD_REVISION, K
 from requorum.etcd.storage.protobuf import NUMBER, as_varint, encode_field, parse, signed
 from requorum.etcd.storage.requests import (
     Auth,
-    Compare,
     Delete,
     Grant,
     Put,
@@ -31,6 +30,7 @@ from requorum.etcd.storage.requests import (
     Txn,
     possible_writes,
     read_request,
+    read_sender,
 )
 from requorum.etcd.storage.wal.stretch import Stretch
 
@@ -50,9 +50,11 @@ _SLOTS = (1 << 25) - 1
 """The mask for a table of hashes. It bounds the memory. A collision can hide a difference, but cannot invent one."""
 _MAX_RANGES = 1000
 """With more deleted ranges than this, every compacted key is taken to be in one of them."""
-_WITNESSES = 8
-"""So many distinct writes are not all repeated in order and without effect, right after the start of a WAL."""
-_ZEROS = bytes(64)
+_UPDATES = 8
+"""So many guarded updates, with the values and in the order of the stored records, must have been applied.
+
+Kubernetes has no unconditional write. A client may resend one update in vain, but it then reads the key's new revision.
+"""
 
 
 class Trace:
@@ -120,11 +122,11 @@ class Trace:
         # That excuses only a revision from before it, which the later entries do not cover.
         for change in reversed(self._stretch.changes):
             if change.forced and index < change.index <= traced_index:
-                return not changes or not self._is_covered(changes, change.index, traced_index)
+                return not changes or not self._is_covered(change.index, traced_index)
         if not is_plausible or self._stretch.needs_no_base:
             return False
         # Revisions are left over. That is only right if they are older than the WAL.
-        return not self._is_covered(changes, 0, traced_index)
+        return not self._is_covered(0, traced_index)
 
     def _try_skip(self, data: bytes, index: int, revision: int, changes: list[_Change], *, is_match: bool) -> bool:
         """Handle a usual request without decoding it, and return whether that was possible."""
@@ -207,56 +209,62 @@ class Trace:
         has_deletion = any(isinstance(write, Delete) for write in possible_writes(request))
         return has_deletion or any(key in key_range for key_range in self._ranges)
 
-    def _is_covered(self, unexplained: list[_Change], first: int, before: int) -> bool:
-        """Return whether the entries in this range cover a revision that none of them explains.
+    def _is_covered(self, first: int, before: int) -> bool:
+        """Return whether the entries in this range cover the revision that none of them explains.
 
-        They do if they wrote several older revisions. One is enough if an entry after it differs from the unexplained
-        revision only in the bytes of a value. None is needed if those bytes have turned into zeros.
+        They do if they wrote an older revision. Only a write that must have been applied shows that. Any other may have
+        failed although it equals a stored record, as when a client tries to create the same key at each of its starts.
         """
-        older = islice(self._revisions, 8 * _WITNESSES)
-        _, changes = next(older, _NO_REVISION)
-        witnesses: set[bytes] = set()
-        has_similar = False
+        revision, changes = next(self._revisions, _NO_REVISION)
+        updates: set[bytes] = set()
         for data in self._stretch.between(first, before - 1).requests_backwards():
-            for stored, written in _find_similar(data, unexplained):
-                if _ZEROS in stored and _ZEROS not in written:
-                    return True
-                has_similar = True
-            if len(witnesses) == _WITNESSES:
-                break
-            key, put = changes[0] if changes else (b"", b"")
-            if not key or (put and key not in data):
+            if not changes:
+                return False
+            key, put = changes[0]
+            if put and key not in data:
                 continue  # This entry cannot have written the next older revision, so it need not be decoded.
             request = read_request(data)
             if not _can_write(request, changes):
                 continue
             # A put that a newer revision repeats is no evidence, because this entry may have written that one.
             if put and not self._seen[hash(put) & _SLOTS]:
-                if has_similar:
+                if _includes(self._certain_puts(request), put) and self._is_admitted(request, data):
                     return True
-                if not self._may_be_futile(request):
-                    witnesses.add(put)
-            _, changes = next(older, _NO_REVISION)
-        return len(witnesses) == _WITNESSES
+                if _includes(_guarded_updates(request, revision), put):
+                    updates.add(put)
+                if len(updates) == _UPDATES:
+                    return True
+            revision, changes = next(self._revisions, _NO_REVISION)
+        return False
 
-    def _may_be_futile(self, request: Request) -> bool:
-        """Return whether clients often repeat such a write in vain: during an alarm, or if it only creates a key."""
-        if isinstance(request, Txn) and request.compares:
-            return not all(map(_guards_update, request.compares))
-        return self._has_alarm
+    def _is_admitted(self, request: Request, data: bytes) -> bool:
+        """Return whether neither an alarm nor a missing permission can have made etcd refuse a request."""
+        if self._has_alarm:
+            return False
+        auth = self._db.auth
+        if auth is None:
+            return not self._has_auth
+        sender = read_sender(data)
+        if sender.auth_revision < auth.revision:
+            return False  # The permissions have changed since then.
+        if isinstance(request, Put) and not request.returns_old and not request.lease:
+            return auth.is_permitted(sender.user, WRITE, request.key, b"")
+        return auth.is_root(sender.user)
 
 
-def _guards_update(compare: Compare) -> bool:
-    """Return whether a comparison requires a key to exist with a given `mod_revision`."""
-    return compare.target == MOD_REVISION and compare.result == EQUAL and compare.number != 0
+def _guarded_updates(request: Request, revision: int) -> list[Put]:
+    """Return the puts that a request makes only if their own key was last changed at a given, earlier revision."""
+    if not isinstance(request, Txn):
+        return []
+    guarded_keys = set()
+    for compare in request.compares:
+        if compare.target == MOD_REVISION and compare.result == EQUAL and 0 < compare.number < revision:
+            guarded_keys.add(compare.key)
+    return [write for write in request.success if isinstance(write, Put) and write.key in guarded_keys]
 
 
-def _find_similar(data: bytes, changes: list[_Change]) -> Iterator[tuple[bytes, bytes]]:
-    """Yield each stored put with the put in a request that has its key and length, but another value."""
-    for key, put in changes:
-        start = data.find(put[: put.find(key) + len(key)]) if put else -1
-        if start >= 0 and (written := data[start : start + len(put)]) != put:
-            yield put, written
+def _includes(puts: list[Put], encoded: bytes) -> bool:
+    return any(_encode_put(put.key, put.value, put.lease) == encoded for put in puts)
 
 
 def _has_puts(data: bytes, changes: list[_Change]) -> bool:
