@@ -28,6 +28,11 @@ OnLocked = Callable[[Path], None]
 _FAILURES = (paramiko.SSHException, EOFError, OSError)
 _PASSWORD_METHODS = ("password", "keyboard-interactive")
 _PASSWORD_PROMPT = re.compile(r"password", re.IGNORECASE)
+_OPENSSH_RELEASE = re.compile(r"SSH-[\d.]+-OpenSSH_(\d+)\.(\d+)")
+_RSA_WITH_SHA2 = (7, 2)
+"""The first OpenSSH that verifies an RSA signature with SHA-2. paramiko makes no other."""
+_SHA2_CERTIFICATE_NAMES = (7, 8)
+"""The first OpenSSH that knows algorithms such as `rsa-sha2-512-cert-v01@openssh.com`."""
 
 
 class OutOfAttemptsError(Exception):
@@ -121,8 +126,24 @@ class _Login:
             self._tried.append(f"{offer.name} {offer.problem}")
         else:
             key = SigningKey(offer.blob, offer.signer)
-            if failure := self._attempt(offer.name, lambda: self._transport.auth_publickey(self._endpoint.user, key)):
-                self._tried.append(f"{offer.name} {key.problem or _refused(offer, failure)}")
+            if failure := self._attempt(offer.name, lambda: _send_key(self._transport, self._endpoint.user, key)):
+                self._tried.append(f"{offer.name} {key.problem or self._explain_refusal(offer, failure)}")
+
+    def _explain_refusal(self, offer: Offer, failure: str) -> str:
+        """Return why the host refused an offer, and add any advice for that cause."""
+        is_rsa = certificate.key_type(offer.blob or b"").startswith("ssh-rsa")
+        if is_rsa and _is_openssh_before(self._transport, _RSA_WITH_SHA2):
+            self._advise(
+                "Use an Ed25519 or ECDSA key, or a certificate for one. `ssh` may still log in with the RSA key."
+            )
+            return "was refused (OpenSSH before 7.2 needs an RSA signature with SHA-1, which Requorum does not make)"
+        parsed = certificate.parse(offer.blob) if offer.blob else None
+        fault = certificate.validity_fault(parsed) if parsed else ""
+        return f"was refused ({f'the certificate {fault}' if fault else failure})"
+
+    def _advise(self, advice: str) -> None:
+        if advice not in self._advice:
+            self._advice.append(advice)
 
     def _try_locked_key(self, offer: Offer, file: Path) -> None:
         """Find out whether the passphrase would help. If the public key is unknown, assume that it would."""
@@ -132,14 +153,14 @@ class _Login:
         except _FAILURES as error:
             failure = str(error) or type(error).__name__
         if failure:
-            self._tried.append(f"{offer.name} {_refused(offer, failure)}")
+            self._tried.append(f"{offer.name} {self._explain_refusal(offer, failure)}")
             return
         if self._on_locked is not None:
             self._on_locked(file)
         self._tried.append(f"{offer.name} is protected by a passphrase, which was not given")
-        advice = f"Run Requorum on a terminal and enter the passphrase, or load the key into an agent:\nssh-add {file}"
-        if advice not in self._advice:
-            self._advice.append(advice)
+        self._advise(
+            f"Run Requorum on a terminal and enter the passphrase, or load the key into an agent:\nssh-add {file}"
+        )
 
     def _try_password(self, password: Secret) -> None:
         """Send the password by one method, unless this account has refused it before."""
@@ -207,13 +228,30 @@ class _Login:
         )
 
 
-def _refused(offer: Offer, failure: str) -> str:
-    parsed = certificate.parse(offer.blob) if offer.blob else None
-    fault = certificate.validity_fault(parsed) if parsed else ""
-    return f"was refused ({f'the certificate {fault}' if fault else failure})"
+def _is_openssh_before(transport: paramiko.Transport, release: tuple[int, int]) -> bool:
+    match = _OPENSSH_RELEASE.match(transport.remote_version)
+    return match is not None and (int(match[1]), int(match[2])) < release
 
 
-class _Query(_Handler):  # type: ignore[misc]
+class _KeyHandler(_Handler):  # type: ignore[misc]
+    """A login with a key, under an algorithm's name that the host knows."""
+
+    def _finalize_pubkey_algorithm(self, key_type: str) -> str:
+        # Such a host announces SHA-2 for RSA, and verifies it. But it knows a certificate only by the name of its type.
+        if key_type == certificate.RSA and _is_openssh_before(self.transport, _SHA2_CERTIFICATE_NAMES):
+            return key_type
+        return str(super()._finalize_pubkey_algorithm(key_type))
+
+
+def _send_key(transport: paramiko.Transport, user: str, key: SigningKey) -> Sequence[str]:
+    """Log in with a key, and return the methods that the host still requires. Raises as `auth_publickey` does."""
+    answered = threading.Event()
+    handler = transport.auth_handler = _KeyHandler(transport)
+    handler.auth_publickey(user, key, answered)
+    return list(handler.wait_for_response(answered))
+
+
+class _Query(_KeyHandler):
     """Ask whether a key would be accepted, without signing (RFC 4252, section 7). paramiko has no call for this."""
 
     def __init__(self, transport: paramiko.Transport, user: str, blob: bytes) -> None:

@@ -15,6 +15,8 @@ from cryptography.hazmat.primitives.serialization import (
 
 SUFFIX = "-cert-v01@openssh.com"
 """The end of the key type of every certificate."""
+RSA = f"ssh-rsa{SUFFIX}"
+"""The key type of a certificate for an RSA key."""
 
 
 def key_type(blob: bytes) -> str:

@@ -63,6 +63,8 @@ class SigningKey(paramiko.PKey):
         self._signer = signer
 
     def sign_ssh_data(self, data: bytes, algorithm: str | None = None) -> Any:
+        if algorithm == certificate.RSA:  # This name leaves the hash open, and an agent would choose SHA-1.
+            algorithm = "rsa-sha2-512"
         try:
             return self._signer.sign_ssh_data(data, algorithm)
         except (paramiko.SSHException, OSError) as error:

@@ -15,6 +15,7 @@ from requorum.remote import ChangedHostKeyError, LoginRefusedError, Remote, Remo
 from requorum.remote.endpoint import resolve
 from requorum.remote.host_key import lookup, verify
 from tests.unit.remote.loopback_sshd import NAME, Sshd, Start, becomes_true, keygen, public
+from tests.unit.remote.old_sshd import fake_old_sshd
 
 Connect = Callable[[EtcdHost], Remote]
 KINDS = ["ed25519", "ecdsa", "rsa"]
@@ -191,6 +192,30 @@ def test_login_with_a_certificate(
         lines.append(f"IdentityFile {key}")
     config.write_text("\n".join(lines))
     assert connect_to(trusting.host(identity_file=None)).run("echo in").stdout == "in\n"
+
+
+@pytest.mark.parametrize(("release", "is_in_agent"), [("7.2p2", False), ("7.4", True), ("7.7p1 Debian-2", False)])
+def test_an_rsa_certificate_logs_in_to_a_fake_of_openssh_before_7_8(
+    connect_to: Connect, ca: Path, config: Path, agent: Path, release: str, is_in_agent: bool
+) -> None:
+    key = keygen(ca.with_name("user"), "rsa")
+    sign(ca, key, "-n", "ops")
+    if is_in_agent:
+        add(agent, key)
+        key.unlink()
+        config.write_text(f"IdentityAgent {agent}\nIdentityFile {key}")
+    with fake_old_sshd(ca.parent, release) as server:
+        connect_to(server.host(None if is_in_agent else key)).connect()
+    assert server.logins == [("ssh-rsa-cert-v01@openssh.com", "rsa-sha2-512")]
+
+
+def test_a_fake_of_openssh_before_7_2_is_named_as_the_cause(connect_to: Connect, ca: Path) -> None:
+    key = keygen(ca.with_name("user"), "rsa")
+    sign(ca, key, "-n", "ops")
+    with fake_old_sshd(ca.parent, "6.6.1") as server, pytest.raises(LoginRefusedError) as refusal:
+        connect_to(server.host(key)).connect()
+    assert "user-cert.pub was refused (OpenSSH before 7.2 needs an RSA signature with SHA-1" in refusal.value.found
+    assert refusal.value.advice.count("Use an Ed25519 or ECDSA key") == 1
 
 
 def test_an_expired_user_certificate_is_named(trusting: Sshd, connect_to: Connect, ca: Path) -> None:
