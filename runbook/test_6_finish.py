@@ -103,12 +103,13 @@ def test_fresh_snapshot(host: Host, cluster: Cluster) -> None:
 
 @step(73, "List the remaining manual tasks", on=Role.CONTROL_NODE, when=ACTS)
 def test_list_manual_tasks(cluster: Cluster) -> None:
-    """Some clients of etcd list its members in places that Requorum does not edit, and watchers may have missed events.
+    """Some clients of etcd list its members in places that Requorum does not edit, and watchers may need a restart.
 
     Requorum does not edit its own inventory either. A loss that was accepted there must not apply to the next outage.
     """
     with postcondition("the tasks are listed, as far as they can be determined"):
         note_each(cluster.run.client_manual_tasks(), topic="manual-task")
+        note_each(cluster.tasks_after_bump(), topic="manual-task")
         members = cluster.run.hosts(Role.FINAL_MEMBERS)
         note_each(inventory_cleanup_notes(cluster.run.inventory, members), topic="manual-task")
         note_each(cluster.unchanged_settings_tasks(), topic="manual-task")

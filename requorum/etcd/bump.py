@@ -1,7 +1,8 @@
 """Decide whether a recovery bumps the revision, and by how much. No I/O.
 
 A recovery can take the revision back. A client that has seen a higher one then misses events without an error. A bump
-raises the revision above any that a client has seen and marks it compacted, so that every client has to list again.
+raises the revision above any that a client has seen and marks it compacted, which ends every watch.
+Not every client then lists its keys again. See `watchers` for those.
 
 Invariant: no revision is handed out twice. The data and the records of earlier bumps may be gone, so a bump goes to a
 revision that follows the time, and that grows faster than any cluster can write.
@@ -24,7 +25,11 @@ _EPOCH = datetime(2026, 1, 1, tzinfo=UTC)
 _MAX_CLOCK_REVISION = 2**52
 """JSON clients round numbers above 2**53. Not even a wrong clock may lead there."""
 
-_CLIENTS = "every client that watches etcd or caches its keys by revision"
+_CLIENTS = "every client that watches etcd, caches its keys by revision, or had logged in with a password"
+_WITHOUT_BUMP = (
+    "Clients that saw a higher revision miss events silently, and those with an old token may get no answer."
+)
+_ENDS_WATCHES = "That ends every watch, so a client must list its keys again or be restarted."
 
 
 class Reason(StrEnum):
@@ -54,7 +59,7 @@ class Bump:
 
     @property
     def clients_to_restart(self) -> str:
-        """The clients that may miss events until they are restarted, as a noun phrase; empty if there are none."""
+        """The clients that need a restart for lack of a bump, as a noun phrase; empty if there are none."""
         if self.amount or self.reason is Reason.NOTHING_LOST:
             return ""
         return _CLIENTS
@@ -62,16 +67,16 @@ class Bump:
     @property
     def announcement(self) -> str:
         if self.amount:
-            return f"The revision will be bumped by {self.amount:,} and marked compacted, so every watcher lists again."
+            return f"The revision will be bumped by {self.amount:,} and marked compacted. {_ENDS_WATCHES}"
         return f"The revision will not be bumped. {self.explanation}"
 
     @property
     def result(self) -> str:
         if self.amount:
-            return f"The revision was bumped by {self.amount:,} and marked compacted, so every watcher lists again."
+            return f"The revision was bumped by {self.amount:,} and marked compacted. {_ENDS_WATCHES}"
         text = f"The revision was not bumped. {self.explanation}"
         if self.clients_to_restart:
-            text += f"\nClients that saw a higher revision miss events silently. Restart {self.clients_to_restart}."
+            text += f"\n{_WITHOUT_BUMP} Restart {self.clients_to_restart}."
         return text
 
     @property
@@ -80,8 +85,7 @@ class Bump:
         if not self.clients_to_restart:
             return ""
         return WithoutBump(
-            f"Restart {self.clients_to_restart}. Clients that saw a higher revision miss events silently.\n"
-            f"The revision was not bumped. {self.explanation}"
+            f"Restart {self.clients_to_restart}. {_WITHOUT_BUMP}\nThe revision was not bumped. {self.explanation}"
         )
 
 

@@ -11,8 +11,10 @@ from requorum.common.wording import Lasting
 from requorum.etcd.api.client import PROBE
 from requorum.etcd.api.responses import Status
 from requorum.etcd.upgrade import warn_of_promotion
+from requorum.etcd.watchers import list_tasks_after_bump
 from requorum.offline.salvage.inspection.space import advise_on_writers
 from requorum.plugin.steps.assertions import require
+from requorum.remote import RemoteError
 from requorum.remote.testinfra import TestinfraHost
 from requorum.run.patroni.elections import wait_for_cycle
 from requorum.run.patroni.rules import list_tasks
@@ -126,6 +128,7 @@ class StatefulSet:
         return [
             advise_on_fence(self.survey, self.work),
             *self.advise_on_clients(),
+            *self._advise_on_watchers(),
             *patroni,
             *self.advise_on_causes(),
             describe_removal_hook(self._workload),
@@ -134,6 +137,19 @@ class StatefulSet:
     def advise_on_clients(self) -> list[str]:
         """Return the task for lack of a bump. A run that resumes the installation no longer knows what was lost."""
         return [self.run.bump.task] if self.run.bump else []
+
+    def _advise_on_watchers(self) -> list[str]:
+        """Return the task that a bump leaves. The recovered cluster is asked whose keys it has."""
+        if not self.run.bump or not self.run.bump.amount:
+            return []
+
+        def get(words: list[str]) -> str | None:
+            try:
+                return self._etcdctl(self.work.final_members[0]).run(*words, seconds=30)
+            except RemoteError:
+                return None
+
+        return list_tasks_after_bump(get, self.work.patroni)
 
     def advise_on_join(self) -> list[str]:
         """Return the task that a learner's promotion leaves. A resumed run no longer knows of that join."""

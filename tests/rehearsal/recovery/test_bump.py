@@ -7,6 +7,7 @@ import pytest
 
 from lab import Lab, masters, pki, wait, writer
 from requorum.etcd.bump import MARGIN
+from requorum.etcd.watchers import RESTART_WATCHERS
 from tests.rehearsal.conftest import Labs
 from tests.rehearsal.helpers import logins as users
 from tests.rehearsal.helpers.bumps import (
@@ -69,9 +70,12 @@ def test_watcher_is_told_after_a_forced_start(labs: Labs, tmp_path: Path) -> Non
     assert int(lab.run(SURVIVOR, COUNT_STARTS).stdout) == starts + 1
     assert writer.missing(load.acknowledged, writer.read_all(lab, SURVIVOR)) == []
     assert COMPACTED in watch(lab, SURVIVOR, seen)
+    assert RESTART_WATCHERS in done.summary["tasks"]
 
     assert_old_members_exit(lab)
-    assert_recovered(run(lab), "unfinished", "3 of 3 members")
+    rejoined = run(lab)
+    assert_recovered(rejoined, "unfinished", "3 of 3 members")
+    assert rejoined.summary["tasks"].count(RESTART_WATCHERS) == 1
     assert_cluster_complete(lab, writes)
     assert (bumps_on(lab, LOST[0]), left_behind(lab)) == (1, [])
 
@@ -165,6 +169,7 @@ def test_nothing_is_bumped_and_no_client_is_restarted_if_nothing_is_lost(labs: L
     assert_recovered(done, "lost", "2 of 2 members")
     assert (done.summary["loss"]["extent"], done.summary["revision_bump"]) == ("none", 0)
     assert "Restart every client" not in done.flat
+    assert RESTART_WATCHERS not in done.summary["tasks"]
     assert_cluster_complete(lab, writes)
 
 

@@ -24,6 +24,8 @@ def test_bumps(wanted: bool | None, is_lossless: bool) -> None:
     assert restore_flags(bump.amount) == ("--bump-revision", "1000000000", "--mark-compacted")
     assert (bump.reason, bump.problems, bump.task) == (None, (), "")
     assert "will be bumped by 1,000,000,000" in bump.announcement
+    for text in (bump.announcement, bump.result):
+        assert text.endswith("That ends every watch, so a client must list its keys again or be restarted.")
 
 
 @pytest.mark.parametrize(
@@ -39,6 +41,7 @@ def test_lists_clients_instead(wanted: bool | None, facts: dict[str, Any], reaso
     bump = decide_bump(wanted, MARGIN, is_lossless=False, **facts)
     assert (bump.amount, restore_flags(bump.amount), bump.reason, bump.problems) == (0, (), reason, ())
     assert bump.task.startswith("Restart every client that watches")
+    assert "or had logged in with a password" in bump.task
 
 
 @pytest.mark.parametrize("wanted", [None, False])
