@@ -110,6 +110,8 @@ class SalvageProcedure(RestoreProcedure):
         present = find_restored_cluster(list(self.run.reached.values()))
         if present is None or not asked.is_same_request(present.restore.replayed):
             return None
+        if asked.to_revision == RESCUE and any(facts.marker and facts.marker.damage for facts in present.hosts):
+            return None  # A later recovery has found new damage, and has printed this very command.
         return self._as_done(present) if present.is_serving or asked.restore or asked.target else None
 
     def _as_done(self, cluster: RestoredCluster) -> HostDiagnosis:
