@@ -26,7 +26,7 @@ def bumped_late(roles: Roles) -> set[str]:
 
 @step(41.7, "Force and bump a copy of the data", on=Role.FORCED_ON_COPY, when=LOST)
 def test_force_and_bump_copy(host: Host, cluster: Cluster) -> None:
-    """A client that has seen a higher revision would miss events. After the bump it gets "compacted", and lists again.
+    """A client that has seen a higher revision would miss events. After the bump its watch ends with "compacted".
 
     Step 42 starts etcd on this copy, so no client sees the revision before the bump. An abort discards the copy.
     A copy that step 24 has begun in the background is used if it was made from the data that the survivor has now.

@@ -81,7 +81,7 @@ class HistoryRepair(Repair):
         return [Problem("split-history", assessment.host, assessment.reason) for assessment in other_histories]
 
     def results(self) -> Iterator[Item]:
-        """Yield the repair, and the restart that clients need unless a revision bump makes them list again."""
+        """Yield the repair, and the restart that clients need unless a revision bump ends their watches."""
         yield from super().results()
         if not (self.run.bump and self.run.bump.amount):
             yield "clients", "Restart any client that has used a discarded history. Its cache and watches may be wrong."
