@@ -15,9 +15,8 @@ from requorum.etcd.storage.control_plane import KUBERNETES_PREFIXES
 from requorum.etcd.storage.patroni import PatroniCluster
 
 RESTART_WATCHERS = Lasting(
-    "Restart each client that does not list its keys again after a compaction, such as one that uses etcd's gRPC "
-    "resolver, or waits for a lock or an election. The revision bump has ended its watch. "
-    "Kubernetes and Patroni list again by themselves."
+    "Restart each client that does not list its keys again after a compaction, because the bump has ended its watch. "
+    "etcd's gRPC resolver, locks and elections need that, but Kubernetes and Patroni do not."
 )
 
 type Get = Callable[[list[str]], str | None]
