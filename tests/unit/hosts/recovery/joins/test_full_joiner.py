@@ -100,6 +100,7 @@ def without_waiting(monkeypatch: pytest.MonkeyPatch) -> None:
         monkeypatch.setattr(module, "becomes_true", lambda condition, timeout: condition())
         monkeypatch.setattr(module, "wait_until_writable", lambda etcd: None)
     monkeypatch.setattr(_join, "wait_until_healthy", lambda etcd: None)
+    monkeypatch.setattr(_join, "prepare_for_rescue", lambda cluster, executor: None)
     monkeypatch.setattr(_join, "note", lambda text: None)
     monkeypatch.setattr(_join, "ClientHost", lambda run, host: SimpleNamespace(after_join=list))
 
