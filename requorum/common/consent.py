@@ -1,4 +1,4 @@
-"""Decide what the operator has consented to lose. Hosts, StatefulSets and the salvage all ask here.
+"""Decide what the operator has consented to lose. Every deployment and the salvage ask here.
 
 Invariant: a key in the inventory allows only the losses whose row says so, because it may be left from another outage.
 
@@ -32,18 +32,16 @@ class Needs:
 class LossKind(Enum):
     """The table of consent. docs/reference/commands.md says for which rows the inventory's keys are enough."""
 
-    OTHER_HISTORY = Needs("Writes that only another history on hosts has", flags_or_keys=_BOTH)
-    # Released versions have not asked for `--accept-loss` here. The confirmation shows the loss.
-    HISTORY_BY_NAME = Needs(
-        "Writes that only other data in a StatefulSet or a salvage has", flags=_SURVIVOR, or_remembered=True
-    )
+    OTHER_HISTORY = Needs("Writes that only another history has", flags_or_keys=_BOTH)
+    # A salvage only reads its inputs, and its output lists those that it has left out.
+    HISTORY_BY_NAME = Needs("Writes that only other inputs of a salvage have", flags=_SURVIVOR, or_remembered=True)
     UNRELATED_CLUSTER = Needs("A stopped, unrelated cluster that `--replace` does not name", flags=_ACCEPT_LOSS)
     NEWER_WAL = Needs("Writes of a member that has more data than the survivor", flags_or_keys=_BOTH)
     NEWER_BACKUP = Needs("Writes that only the newest backup has", flags=_ACCEPT_LOSS)
     UNVERIFIED_VOTER = Needs("Writes of an added member that may have started after all", flags_or_keys=_BOTH)
     DIVERGED_MEMBER = Needs("Writes of a member that differs from those that stay", flags_or_keys=_ACCEPT_LOSS)
     DAMAGED_MEMBER = Needs(
-        "Readable writes that only a damaged or lost member on a host has", flags=_ACCEPT_LOSS, or_remembered=True
+        "Readable writes that only a damaged or lost member has", flags=_ACCEPT_LOSS, or_remembered=True
     )
     UNREADABLE_DATA = Needs("Unreadable data that may have the only copy of a write", flags=_BOTH)
     MISPLACED_DATA = Needs("Data outside the data directory", flags=_BOTH)

@@ -9,17 +9,20 @@ from dataclasses import dataclass, replace
 from requorum.common import invocation
 from requorum.common.consent import Consent, LossKind, flags_for
 from requorum.common.decisions import Decisions
-from requorum.common.parsing.urls import host_of
+from requorum.common.parsing.urls import THIS_MACHINE, host_of
 from requorum.common.problems import Evidence, Problem, RefusalError
 from requorum.common.wording import command, lines
+from requorum.etcd.alarms import CORRUPT
 from requorum.etcd.storage.membership import bootstrap_entries
+from requorum.etcd.survival.comparison import has_common_address
 from requorum.etcd.survival.decision import Decision, Question, Terms, decide
 from requorum.etcd.survival.histories import find_histories, list_own
-from requorum.etcd.survival.records import Record
+from requorum.etcd.survival.records import History, Record
 from requorum.k3s.copies import Copies, Copy
 from requorum.k3s.facts import Server, Survey
 from requorum.offline.salvage.inspection.histories import Histories, has_known_writes, record_input
 from requorum.offline.salvage.inspection.member import Inspection
+from requorum.run.choices import describe_empty_survivor
 
 OTHER_WRITES_MISSING = "Writes that only the other data has will be missing from the cluster. Its files are kept."
 
@@ -50,15 +53,21 @@ def choose_data(survey: Survey, copies: Copies, consent: Consent) -> Kept:
         return Kept(groups[0])
     written = [copy for copy in copies.members if has_known_writes(copy.inspection)]
     copy_of = {copy.inspection: copy for copy in (*written, *copies.spares)}
-    records = [_record(copy, survey) for copy in copy_of.values()]
-    compare = Histories(list(copy_of))
+    records = []
+    for copy in copy_of.values():
+        is_unwanted = all(consent.gives_up_unreadable(server.name) for server in copy.servers)
+        is_replaced = all(server.name in consent.flags.replace for server in copy.servers)
+        records.append(replace(_record(copy, survey), is_unwanted=is_unwanted, is_replaced=is_replaced))
+    compare = _ServerHistories(copy_of)
     decision = decide(records, compare, Terms(consent))
     if decision.question is Question.HISTORY:
         raise RefusalError(_ask_for_history(decision, compare, copy_of))
+    if decision.question is Question.NOT_ELIGIBLE:
+        raise RefusalError([describe_empty_survivor(consent.survivor, decision.flags)])
     if decision.subject:
         subject = copy_of[decision.subject.source]
         if decision.survivor:
-            raise RefusalError([_ask_about_later_writes(subject, decision.survivor.source)])
+            raise RefusalError([_ask_about_later_writes(subject, decision.survivor, decision.flags)])
         raise RefusalError([_ask_about_spare(subject, written)])
     # No data has a client's write, so there is nothing to choose or to lose.
     if decision.kept is None:
@@ -79,12 +88,56 @@ def choose_data(survey: Survey, copies: Copies, consent: Consent) -> Kept:
 def _record(copy: Copy, survey: Survey) -> Record[Inspection]:
     record = replace(record_input(copy.inspection), aliases=tuple(server.name for server in copy.servers))
     if copy.path:
-        return replace(record, is_spare=True, is_misplaced=True)
+        return replace(record, is_spare=True, is_misplaced=True, is_running=False)
+    record = replace(record, is_running=copy.server.is_running, owner="" if _is_own_data(copy) else None)
     if copy.is_serving:
         # Only its snapshot is reliable. Several servers that serve the same data have confirmed each other.
         is_damaged = _is_sole_source(copy.servers, survey) and bool(copy.inspection.database.damage)
-        return replace(record, is_serving=True, quorum=copy.label, is_damaged=is_damaged)
+        status = copy.server.api.status
+        is_disputed = CORRUPT in " ".join(status.errors) if status else None
+        return replace(record, is_serving=True, quorum=copy.label, is_damaged=is_damaged, is_disputed=is_disputed)
     return record
+
+
+def _is_own_data(copy: Copy) -> bool:
+    """Return whether the data lists its own member at an address of the server that has it."""
+    for member in copy.inspection.members:
+        if member.id == copy.inspection.member_id:
+            return any(host_of(url) in copy.server.addresses for url in member.peer_urls)
+    return False
+
+
+class _ServerHistories(Histories):
+    """Adds what the servers' addresses show."""
+
+    def __init__(self, copy_of: Mapping[Inspection, Copy]) -> None:
+        super().__init__(list(copy_of))
+        self._copy_of = copy_of
+
+    def has_bootstrapped_since(self, record: Record[Inspection], original: Record[Inspection]) -> bool | None:
+        if _find_bootstrapping_server([self._copy_of[record.source]], [[self._copy_of[original.source]]]):
+            return True
+        log = record.source.log
+        # Only the bootstrap of k3s itself is recognized, which has one member.
+        if log is None or (len(bootstrap_entries(log.conf_changes)) > 1 and not log.is_restored):
+            return None
+        return False
+
+    def is_unrelated(
+        self, other: History[Inspection], kept: History[Inspection], others: Sequence[History[Inspection]]
+    ) -> bool:
+        if other.best.cluster_id == kept.best.cluster_id:
+            return False
+        list_addresses = self._list_addresses
+        return not has_common_address(list_addresses(other), list_addresses(kept), map(list_addresses, others))
+
+    def _list_addresses(self, history: History[Inspection]) -> set[str]:
+        urls: list[str] = []
+        for inspection in history.sources:
+            urls += [server.peer_url for server in self._copy_of[inspection].servers if server.peer_url]
+            for member in inspection.members:
+                urls += member.peer_urls
+        return set(map(host_of, urls)).difference(THIS_MACHINE)
 
 
 def _list_copies(records: Sequence[Record[Inspection]], copy_of: Mapping[Inspection, Copy]) -> list[Copy]:
@@ -131,17 +184,24 @@ def _ask_for_history(
         holders = side[0].label if side[0].path else ", ".join(names)
         summary.append(f"  {number}. {holders}: revision {side[0].inspection.highest_revision}, {state}")
         founders.append(_find_bootstrapping_server(side, sides))
-        offered.append(flags_for(LossKind.OTHER_HISTORY, names[0]))
+        is_recommended = decision.flags.survivor in names and history is decision.kept
+        offered.append(decision.flags if is_recommended else flags_for(LossKind.OTHER_HISTORY, names[0]))
+    if decision.strangers:
+        summary.append(f"The cluster on {', '.join(decision.strangers)} has no ID or address in common with the other.")
     of_spare = [flags for flags, side in zip(offered, sides, strict=True) if any(copy.path for copy in side)]
     # A cluster that an emptied server has bootstrapped is not offered in place of the original one.
     of_originals = [flags for flags, founder in zip(offered, founders, strict=True) if not founder]
     choices = of_spare or of_originals or offered
+    if decision.flags and decision.flags not in choices:  # The operator has named a survivor all the same.
+        choices = [decision.flags]
+    # A screen ends with the last command, which is therefore that of the history to prefer.
+    preferred = [flags for flags, history in zip(offered, decision.histories, strict=True) if history is decision.kept]
     remedy = [OTHER_WRITES_MISSING]
-    for flags in choices:
+    for flags in sorted(choices, key=lambda flags: flags in preferred):
         remedy += [f"To keep the data of {flags.survivor}, run:", plan_command(flags)]
     bootstrapped = "It has started without data, and has bootstrapped a second cluster."
     problems = [Problem("other-cluster-bootstrapped", name, bootstrapped) for name in founders if name]
-    recommended = choices[0] if len(choices) == 1 else Decisions()
+    recommended = choices[0] if len(choices) == 1 else decision.flags
     choice = Problem("split-history", "", lines(*summary), lines(*remedy), recommended, Evidence.CONFLICTING_DATA)
     return [*problems, choice]
 
@@ -180,16 +240,19 @@ def _find_bootstrap_address(copy: Copy) -> str | None:
     return host_of(log.conf_changes[0].peer_urls[0])
 
 
-def _ask_about_later_writes(newest: Copy, serving: Inspection) -> Problem:
+def _ask_about_later_writes(newest: Copy, survivor: Record[Inspection], advised: Decisions) -> Problem:
     name = newest.server.name
-    flags = flags_for(LossKind.ORIGINAL_DATA, name)
-    summary = f"It has entries up to {newest.inspection.last[1]}, and the quorum only up to {serving.last[1]}."
-    remedy = lines("To restore the cluster with these writes, run:", plan_command(flags))
-    problem = Problem("damaged-member-ahead", name, summary, remedy, flags, Evidence.CONFLICTING_DATA)
-    if newest.inspection.damage:
-        loss = flags_for(LossKind.DAMAGED_MEMBER)
-        problem = problem.offering(loss, "To lose them and keep the cluster serving, run:", plan_command(loss))
-    return problem
+    others = "the quorum" if survivor.is_serving else survivor.name
+    summary = f"It has entries up to {newest.inspection.last[1]}, and {others} only up to {survivor.last[1]}."
+    keep = flags_for(LossKind.ORIGINAL_DATA, name)
+    remedy = lines("To restore the cluster with these writes, run:", plan_command(keep))
+    problem = Problem("damaged-member-ahead", name, summary, remedy, advised, Evidence.CONFLICTING_DATA)
+    if not survivor.is_serving:
+        return problem
+    loss = flags_for(LossKind.DAMAGED_MEMBER)
+    if not newest.inspection.damage:
+        loss = flags_for(LossKind.OTHER_HISTORY, survivor.name) if advised == keep else advised
+    return problem.offering(loss, "To lose them and keep the cluster serving, run:", plan_command(loss))
 
 
 def describe_data(survey: Survey, copies: Copies) -> dict[str, dict[str, str]]:

@@ -9,6 +9,7 @@ from collections.abc import Callable, Sequence
 from concurrent.futures import Future, wait
 from contextlib import suppress
 from dataclasses import dataclass, replace
+from functools import partial
 from pathlib import Path
 
 from requorum.audit.journal.file import Journal, VerificationError
@@ -23,7 +24,7 @@ from requorum.common.request import Request
 from requorum.common.text import plural
 from requorum.common.threads import map_concurrently, start_daemon
 from requorum.common.wording import command, lines, rerun_with
-from requorum.etcd.survival.comparison import Comparison
+from requorum.etcd.survival.comparison import OneHistory
 from requorum.etcd.survival.decision import Terms, decide
 from requorum.etcd.survival.records import Contents, Record
 from requorum.inventory import Inventory
@@ -158,9 +159,10 @@ def consider_backups[SomeDiagnosis: Diagnosis](
     if backup is None:
         return diagnosis
 
+    describe = partial(Record[Backup | KeptData], is_serving=False, is_damaged=False)
     records = [
-        Record[Backup | KeptData](best.name, best, reach=Contents(best.highest_revision)),
-        Record[Backup | KeptData](str(backup.location), backup, is_eligible=False, is_spare=True, is_backup=True),
+        describe(best.name, best, is_eligible=True, reach=Contents(best.highest_revision)),
+        describe(str(backup.location), backup, is_eligible=False, is_spare=True, is_backup=True),
     ]
     decision = decide(records, _ByManifest(backup.manifest, best), Terms(consent))
     if not decision.later:
@@ -258,7 +260,7 @@ def _is_successor(manifest: Manifest, kept: KeptData) -> bool:
 
 
 @dataclass
-class _ByManifest(Comparison[Backup | KeptData]):
+class _ByManifest(OneHistory[Backup | KeptData]):
     manifest: Manifest
     kept: KeptData
 

@@ -1,6 +1,9 @@
 """Say what a choice between histories would lose, in the same words for hosts and for pods."""
 
+from requorum.common.decisions import Decisions
+from requorum.common.problems import Evidence, Problem
 from requorum.common.text import name_some, plural
+from requorum.common.wording import rerun_with
 from requorum.etcd.storage.key_loss import KeyLoss, KeySample
 from requorum.etcd.storage.wal.fork import Writes
 
@@ -33,6 +36,13 @@ def describe_choice(kept: str, other: str, loss: KeyLoss, *, may_hide_deletions:
     if loss.only_kept.count and names_kept_keys:
         sentences.append(f"{other} has deleted or never had {_count(loss.only_kept)}: {_name(loss.only_kept)}.")
     return " ".join(["-", *sentences, loss.doubt]).rstrip()
+
+
+def describe_empty_survivor(named: str, advised: Decisions) -> Problem:
+    """Return the refusal of a survivor that has none of the data."""
+    summary = f"{named} is named as the survivor, but it has none of the cluster's data."
+    remedy = f"To keep the data of {advised.survivor}, {rerun_with(advised)}."
+    return Problem("survivor-not-eligible", "", summary, remedy, advised, Evidence.OPERATOR_REQUEST)
 
 
 def describe_writes(kept: str, other: str, writes: Writes) -> str:

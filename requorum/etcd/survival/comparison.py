@@ -1,6 +1,6 @@
 """What a caller can find out about two copies beyond their records, usually by reading their files."""
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
 from enum import Enum, auto
 from typing import Generic
@@ -39,46 +39,75 @@ class Link(Enum):
 
 
 class Comparison(Generic[Source]):
-    """Supplies evidence, and decides nothing. The defaults are those of a caller that has only the records."""
+    """Supplies evidence, and decides nothing.
+
+    The defaults are those of a caller that knows nothing, so none of them lets a copy be merged or discarded. None
+    means that the answer is unknown, and the guard that asks then applies.
+    """
 
     def find_conflict(self, history: Sequence[Record[Source]], record: Record[Source]) -> str:
         """Return why a copy cannot be used with these, of which the first is the newest; empty if it can."""
-        return ""
+        return f"{history[0].name} and {record.name} were not compared."
 
     def is_newer(self, record: Record[Source], other: Record[Source]) -> bool:
         return record.standing > other.standing
 
     def link(self, newer: Record[Source], older: Record[Source]) -> Link:
-        return Link.SHOWN
+        return Link.NONE
 
     def is_base(self, record: Record[Source]) -> bool:
-        """Return whether a copy has keys without another copy or a rescue."""
-        return True
+        """Return whether a copy is known to have keys without another copy or a rescue."""
+        return False
 
     def has_later_writes(self, record: Record[Source], survivor: Record[Source]) -> bool:
         """Return whether a copy of the survivor's history may have acknowledged writes that the survivor lacks."""
-        return survivor.lacks(record)
+        return True
 
     def find_shortfall(self, kept: Record[Source], other: Record[Source]) -> Shortfall:
         """Return what one copy lacks of a copy from another history."""
         return NOT_COMPARED
 
-    def has_bootstrapped_since(self, record: Record[Source], original: Record[Source]) -> bool:
+    def has_bootstrapped_since(self, record: Record[Source], original: Record[Source]) -> bool | None:
         """Return whether a machine of the original's cluster has started without data, and has made this copy."""
-        return False
+        return None
 
     def may_continue(self, history: History[Source], loose: Record[Source]) -> bool:
-        """Return whether the WALs of a history may continue a database that has none."""
+        """Return whether something shows that the WALs of a history may continue a database that has none."""
         return False
 
     def may_serve_elsewhere(self, record: Record[Source], kept: Record[Source]) -> bool:
-        """Return whether a copy lists a member that was not read, seems to run, and is unknown to the kept copy."""
-        return False
+        """Return whether a copy may list a member that was not read, runs, and is unknown to the kept copy."""
+        return True
 
-    def is_quorum_borrowed(self, kept: History[Source], others: Sequence[History[Source]]) -> bool:
+    def is_quorum_borrowed(self, kept: History[Source], others: Sequence[History[Source]]) -> bool | None:
         """Return whether kept members serve only with the votes of other histories, because Raft cannot tell."""
-        return False
+        return None
 
-    def is_unrelated(self, other: History[Source], kept: History[Source], others: Sequence[History[Source]]) -> bool:
+    def is_unrelated(
+        self, other: History[Source], kept: History[Source], others: Sequence[History[Source]]
+    ) -> bool | None:
         """Return whether one of the other histories has no ID or address in common with the kept one."""
-        return False
+        return None
+
+
+class OneHistory(Comparison[Source]):
+    """For a caller that has already established that its copies belong together."""
+
+    def find_conflict(self, history: Sequence[Record[Source]], record: Record[Source]) -> str:
+        return ""
+
+    def link(self, newer: Record[Source], older: Record[Source]) -> Link:
+        return Link.SHOWN
+
+    def has_later_writes(self, record: Record[Source], survivor: Record[Source]) -> bool:
+        return survivor.lacks(record)
+
+
+def has_common_address(addresses: set[str], kept: set[str], others: Iterable[set[str]]) -> bool:
+    """Return whether the addresses of a history lead to the kept one, directly or through one of the others."""
+    # A forced member lists only itself, so it may be linked to the kept history only through a third one.
+    related = set(kept)
+    for other in others:
+        if other & kept:
+            related |= other
+    return bool(related & addresses)

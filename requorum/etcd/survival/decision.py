@@ -1,7 +1,8 @@
 """Decide which copy is kept, and what is lost.
 
 Invariant: a write that any copy has, or may have, is discarded only if the operator has consented to that loss. Without
-the consent, the result has a `question`, and the rest of it is only a recommendation.
+the consent, the result has a `question`, and the rest of it is only a recommendation. A fact that the caller has not
+supplied is unknown, and its guard then applies.
 
 `decide` takes three steps.
 
@@ -15,11 +16,11 @@ from dataclasses import dataclass, replace
 from enum import Enum, auto
 from typing import Generic
 
-from requorum.common.consent import Consent, LossKind
-from requorum.common.decisions import UNDECIDED
+from requorum.common.consent import Consent, LossKind, flags_for
+from requorum.common.decisions import UNDECIDED, Decisions
 from requorum.etcd.survival.comparison import Comparison, Shortfall
-from requorum.etcd.survival.histories import find_histories, gather, is_younger, list_own
-from requorum.etcd.survival.records import Contents, History, Record, Source
+from requorum.etcd.survival.histories import find_histories, gather, is_origin_unknown, is_younger, list_own
+from requorum.etcd.survival.records import Contents, History, Record, Source, may_be
 
 _NO_CONSENT = Consent(UNDECIDED)
 
@@ -30,7 +31,7 @@ class Terms:
 
     consent: Consent = _NO_CONSENT
     is_name_enough: bool = False
-    """Naming the survivor is the consent, because a later confirmation or check shows the loss."""
+    """Naming a copy is the consent, because the caller only reads files. No deployment sets this."""
     shares_past: bool = True
     """A copy that fits several histories belongs to all of them, rather than to the first."""
     may_go_back: bool = False
@@ -47,7 +48,7 @@ class Question(Enum):
     HISTORY = auto()
     """Only one history can be kept. The subject is the survivor to propose."""
     LATER_WRITES = auto()
-    """A copy has writes that the serving cluster lacks."""
+    """A copy has writes that the serving cluster lacks, or a damaged copy has writes that the intact ones lack."""
     ONLY_STOPPED = auto()
     """No copy can be forced, and this one has to stay stopped."""
     STOPPED_AHEAD = auto()
@@ -55,7 +56,7 @@ class Question(Enum):
     NOT_FORCEABLE = auto()
     """Only a salvage can keep the wanted data."""
     NOT_ELIGIBLE = auto()
-    """The named survivor cannot be forced. The subject is the best one that can."""
+    """The cluster cannot continue from the named survivor. The subject is the best one from which it can."""
     BEHIND = auto()
     """A copy has more than the survivor."""
 
@@ -102,6 +103,8 @@ class Decision(Keeping[Source]):
 
     question: Question | None = None
     subject: Record[Source] | None = None
+    flags: Decisions = UNDECIDED
+    """The recommended answer to `HISTORY`, `LATER_WRITES` or `NOT_ELIGIBLE`; empty if the facts favour none."""
     recommended: Keeping[Source] | None = None
     """This and the remaining fields are set only for `Question.HISTORY`."""
     alternatives: tuple[Keeping[Source], ...] = ()
@@ -173,7 +176,7 @@ def _choose_history(records: Sequence[Record[Source]], compare: Comparison[Sourc
 
     # These two questions are not asked again about data that was discarded earlier. Only its loss still counts.
     needs_name = _needs_name(kept, keeping, compare, terms) or _has_several_quorums(records)
-    strangers = _find_strangers(kept, keeping, compare, terms)
+    strangers = () if terms.is_name_enough else _find_strangers(kept, keeping, compare, terms)
     changed = find_histories([record for record in given_up if record.may_have_changed], compare, shares_past=False)
     decision = Decision(
         kept,
@@ -185,11 +188,22 @@ def _choose_history(records: Sequence[Record[Source]], compare: Comparison[Sourc
     if not strangers and _is_history_decided(decision, terms, needs_name=needs_name):
         return decision
 
+    # A copy from before the histories parted would choose none of them.
+    own = replace(kept, records=tuple(list_own(kept, histories, compare))) if terms.shares_past else kept
+    subject = loose or propose_survivor(own, compare)
+    # The flags keep a survivor that the operator has already named.
+    flags = Decisions(survivor=terms.consent.survivor if named else subject.name, replace=strangers)
+    if _has_unaccepted_loss(decision):
+        flags |= flags_for(LossKind.OTHER_HISTORY, flags.survivor)
+        if not named and is_origin_unknown(kept, histories, compare):
+            flags = UNDECIDED  # A cluster that emptied machines have bootstrapped can have the highest revision.
+
     choices = [history for history in histories if history is not kept and not history.best.is_damaged]
     return replace(
         decision,
         question=Question.HISTORY,
-        subject=loose or propose_survivor(kept, compare),
+        subject=subject,
+        flags=flags,
         recommended=weigh(_recommend(histories, compare), histories, compare),
         alternatives=tuple(weigh(history, histories, compare) for history in choices),
         strangers=strangers,
@@ -198,7 +212,7 @@ def _choose_history(records: Sequence[Record[Source]], compare: Comparison[Sourc
 
 def _group(records: Sequence[Record[Source]], compare: Comparison[Source], terms: Terms) -> list[History[Source]]:
     chosen = _find_named(records, terms.consent.survivor_for(LossKind.ORIGINAL_DATA))
-    is_disputed = any(record.is_serving and record.is_disputed for record in records)
+    is_disputed = any(record.is_serving and may_be(record.is_disputed) for record in records)
     # Members that differ from each other cannot stand for a stopped one that the operator has chosen.
     if chosen and not chosen.is_serving and is_disputed:
         others = [record for record in records if record is not chosen]
@@ -238,12 +252,22 @@ def _find_named_history(
     if not containing:
         return None  # It fits several histories, and does not say which of them is wanted.
     history = containing[0]
-    if history in _find_originals(histories, compare) and not history.is_copy:
+    if _is_known_original(history, histories, compare):
         return history
     if history.is_blank:
         return None  # An empty cluster must never replace the data.
     # A key that was left in the inventory must not discard the original for a copy or a bootstrap.
     return history if terms.consent.allows(LossKind.ORIGINAL_DATA) else None
+
+
+def _is_known_original(
+    history: History[Source], histories: Sequence[History[Source]], compare: Comparison[Source]
+) -> bool:
+    if history.newest.owner != "":
+        return False  # It was copied from another machine, or that is unknown.
+    if is_origin_unknown(history, histories, compare):
+        return False
+    return history in _find_originals(histories, compare)
 
 
 def _recommend(histories: Sequence[History[Source]], compare: Comparison[Source]) -> History[Source]:
@@ -255,8 +279,11 @@ def _recommend(histories: Sequence[History[Source]], compare: Comparison[Source]
     results = {}
     for history in (*ranked, *damaged):
         results[history] = weigh(history, histories, compare)
-        if not results[history].losing:
-            return history
+        if results[history].losing:
+            continue
+        if history in damaged and any(_serves_all_known(results[rival], history, compare) for rival in ranked):
+            continue  # Damage always leaves a doubt. That is no reason to stop a quorum for a salvage.
+        return history
 
     # Every choice loses writes, so the operator has to decide. The revision only suggests where most was written.
     # That is not enough to advise a salvage, which must also lose fewer keys than any other choice.
@@ -267,6 +294,17 @@ def _recommend(histories: Sequence[History[Source]], compare: Comparison[Source]
     return max(
         wanted, key=lambda history: (history.best.stored.revision, history.is_serving, -len(results[history].losing))
     )
+
+
+def _serves_all_known(keeping: Keeping[Source], damaged: History[Source], compare: Comparison[Source]) -> bool:
+    """Return whether a history serves, and has every write that can still be read in a damaged one."""
+    if keeping.kept is None or not keeping.kept.is_serving or keeping.lost_keys:
+        return False
+    serving = keeping.kept.best
+    for record in damaged.records:
+        if record.stored.is_ahead_of(serving.stored) or compare.has_later_writes(record, serving):
+            return False
+    return True
 
 
 def _rank_history(history: History[Source]) -> tuple[int, ...]:
@@ -316,10 +354,18 @@ def _list_discarded_parts(history: History[Source], kept: History[Source]) -> It
 
 def _is_history_decided(decision: Decision[Source], terms: Terms, *, needs_name: bool) -> bool:
     """Return whether the operator has decided enough. A possible loss needs both a named survivor and its acceptance."""
-    if decision.losing:
+    if _has_unaccepted_loss(decision):
         kind = LossKind.HISTORY_BY_NAME if terms.is_name_enough else LossKind.OTHER_HISTORY
         return decision.is_named and terms.consent.allows(kind)
-    return decision.is_named or not needs_name
+    return decision.is_named or not (needs_name or decision.losing)
+
+
+def _has_unaccepted_loss(keeping: Keeping[Source]) -> bool:
+    """Return whether writes may be lost to whose loss no earlier run has recorded the consent."""
+    for history, lacks in keeping.others:
+        if lacks.is_loss and not all(record.is_loss_accepted for record in history.records):
+            return True
+    return False
 
 
 def _needs_name(kept: History[Source], keeping: Keeping[Source], compare: Comparison[Source], terms: Terms) -> bool:
@@ -327,7 +373,10 @@ def _needs_name(kept: History[Source], keeping: Keeping[Source], compare: Compar
     others = [history for history, _ in keeping.others]
     if others and terms.is_name_enough:
         return True  # The name is the only consent that such a caller ever gets for discarding data.
-    if compare.is_quorum_borrowed(kept, others):
+    is_borrowed = compare.is_quorum_borrowed(kept, others)
+    if is_borrowed is None:
+        is_borrowed = kept.is_serving and any(history.is_serving for history in others)
+    if is_borrowed:
         return True  # The kept members serve clients, and would lose their quorum with the discarded ones.
     return any(_may_be_wanted(history, kept, compare) for history in others)
 
@@ -338,20 +387,20 @@ def _may_be_wanted(history: History[Source], kept: History[Source], compare: Com
         return False  # No user has written to it, so it cannot be chosen at all.
     if history.is_serving:
         return True  # Clients may depend on it.
-    if kept.is_unwanted:
+    if all(may_be(record.is_unwanted) for record in kept.records):
         return True  # The operator meant to do without the very machines that would be kept.
     if kept.best.is_damaged and not history.best.is_damaged and not is_younger(history, kept, compare):
         return True  # The kept data needs a salvage, and the other could simply start.
     for record in history.records:
-        if record.was_chosen:
+        if may_be(record.was_chosen):
             return True  # An earlier recovery wanted this data.
         if compare.may_serve_elsewhere(record, kept.best):
             return True  # Its members on unreachable machines may be serving clients.
     if kept.is_serving:
         return False  # The remaining reasons are too weak to question a working quorum.
-    if any(record.is_restored for record in history.records):
+    if any(may_be(record.is_restored) for record in history.records):
         return True  # Someone has restored it on purpose.
-    return kept.best.is_disputed  # etcd itself doubts the kept data.
+    return may_be(kept.best.is_disputed)  # etcd itself doubts the kept data.
 
 
 def _find_strangers(
@@ -363,11 +412,11 @@ def _find_strangers(
     for history, lacks in keeping.others:
         if not lacks.is_loss:
             continue  # Discarding it loses nothing, even if it is another cluster's.
-        if not compare.is_unrelated(history, kept, others):
+        if not may_be(compare.is_unrelated(history, kept, others)):
             continue  # It has split from the kept cluster.
         # A common key or `--accept-loss` is enough for a stopped cluster. A running one may serve another application.
         is_dispensable = lacks.has_common_key or terms.consent.allows(LossKind.UNRELATED_CLUSTER)
-        if is_dispensable and not history.best.is_running:
+        if is_dispensable and not may_be(history.best.is_running):
             continue
         strangers += sorted(record.name for record in history.records if not record.is_replaced)
     return tuple(strangers)
@@ -406,17 +455,50 @@ def _choose_survivor(
     rescued = _find_named(later, terms.consent.survivor_for(LossKind.ORIGINAL_DATA))
     # Together with such a survivor, `--accept-loss` is meant for what the salvage loses.
     consent = _NO_CONSENT if rescued else terms.consent
-    undecided = tuple(record for record in later if not _may_lose(record, kept, replace(terms, consent=consent)))
+    undecided = tuple(record for record in later if not _may_lose(record, kept, consent))
     decision = replace(decision, survivor=survivor, later=later, undecided=undecided, rescued=rescued)
 
-    if survivor and survivor.is_serving:
-        # A salvage stops a working cluster, and a repair loses the writes. Neither happens unasked.
-        if undecided and not rescued:
-            return replace(decision, question=Question.LATER_WRITES, subject=undecided[0])
-    elif terms.forces:
+    is_serving = survivor is not None and survivor.is_serving
+    if terms.forces and not is_serving:
         return _check_force(decision, kept.records, compare, terms.consent)
-    # If the cluster is down anyway, the writes are salvaged unless the operator accepts their loss.
-    return replace(decision, needs_salvage=bool(rescued or undecided))
+    # A salvage stops a working cluster, and a repair loses the writes. Neither happens unasked.
+    contested = undecided
+    if not is_serving:
+        # The cluster is down anyway, so only damaged data has to be asked for. A machine that stays stopped cannot be named.
+        contested = tuple(
+            record for record in undecided if record.is_damaged and not consent.keeps_stopped(record.name)
+        )
+    if contested and not rescued:
+        return _ask_about_later_writes(decision, contested[0], kept, terms.consent)
+
+    decision = replace(decision, needs_salvage=bool(rescued or undecided))
+    named = terms.consent.survivor
+    is_name_wrong = bool(named) and not (decision.is_named or _find_named(kept.records, named))
+    if survivor and not is_serving and is_name_wrong:  # The operator expects the data where there is none.
+        return _ask_for_eligible(decision, survivor)
+    return decision
+
+
+def _ask_about_later_writes(
+    decision: Decision[Source], newest: Record[Source], kept: History[Source], consent: Consent
+) -> Decision[Source]:
+    flags = flags_for(LossKind.ORIGINAL_DATA, newest.name)
+    # As between two histories, the flags keep a serving member that the operator has already named.
+    if not newest.is_damaged and consent.survivor in _list_serving_names(kept):
+        flags = flags_for(LossKind.OTHER_HISTORY, consent.survivor)
+    return replace(decision, question=Question.LATER_WRITES, subject=newest, flags=flags)
+
+
+def _ask_for_eligible(decision: Decision[Source], best: Record[Source]) -> Decision[Source]:
+    return replace(decision, question=Question.NOT_ELIGIBLE, subject=best, flags=Decisions(survivor=best.name))
+
+
+def _list_serving_names(history: History[Source]) -> list[str]:
+    names: list[str] = []
+    for record in history.records:
+        if record.is_serving:
+            names += record.names
+    return names
 
 
 def _best(records: Sequence[Record[Source]]) -> Record[Source]:
@@ -424,17 +506,16 @@ def _best(records: Sequence[Record[Source]]) -> Record[Source]:
     return max(records, key=lambda record: record.rank)
 
 
-def _may_lose(record: Record[Source], kept: History[Source], terms: Terms) -> bool:
+def _may_lose(record: Record[Source], kept: History[Source], consent: Consent) -> bool:
     """Return whether the operator does without the writes that only this copy of the kept history has."""
     if record.is_loss_accepted:
         return True  # A resumed run does not ask again.
     if record.is_backup:
-        return terms.consent.allows(LossKind.NEWER_BACKUP)
-    if terms.is_name_enough:
-        serving = [member.name for member in kept.records if member.is_serving]
-        return terms.consent.allows(LossKind.HISTORY_BY_NAME, naming=serving)
-    # `--accept-loss` alone covers the writes of a damaged member, and never those of an intact one.
-    return record.is_damaged and terms.consent.allows(LossKind.DAMAGED_MEMBER)
+        return consent.allows(LossKind.NEWER_BACKUP)
+    if record.is_damaged:
+        return consent.allows(LossKind.DAMAGED_MEMBER)
+    # `--accept-loss` alone never covers the writes of an intact member. The quorum has to be chosen over it.
+    return consent.allows(LossKind.OTHER_HISTORY, naming=_list_serving_names(kept))
 
 
 def _check_force(
@@ -442,7 +523,7 @@ def _check_force(
 ) -> Decision[Source]:
     """Add the first objection to forcing a new cluster from the survivor."""
     eligible = [record for record in records if record.is_eligible]
-    stopped = [record for record in records if record.stays_stopped]
+    stopped = [record for record in records if consent.keeps_stopped(record.name)]
     demanded = _find_named(records, consent.survivor_for(LossKind.INELIGIBLE_SURVIVOR))
     if not eligible:
         if stopped:  # It must not be started, so only a replay of its WAL elsewhere keeps its writes.
@@ -459,9 +540,9 @@ def _check_force(
         return replace(decision, question=Question.NOT_FORCEABLE, subject=demanded)
     # Otherwise a member would be forced that the operator has not asked for.
     if consent.survivor and not demanded and not _find_named(eligible, consent.survivor):
-        return replace(decision, question=Question.NOT_ELIGIBLE, subject=best)
+        return _ask_for_eligible(decision, best)
     # A member that cannot be forced may still have acknowledged writes.
-    rivals = [record for record in records if not (gives_up_stopped and record.stays_stopped)]
+    rivals = [record for record in records if not (gives_up_stopped and record in stopped)]
     if any(record in rivals for record in decision.later) and not consent.allows(LossKind.NEWER_WAL):
         return replace(decision, question=Question.BEHIND, subject=_best(rivals))
     return decision

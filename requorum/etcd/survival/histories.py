@@ -6,6 +6,7 @@ show nothing, because a bootstrap, a restore and a copy all keep them.
 
 from collections.abc import Sequence
 from dataclasses import replace
+from itertools import product
 
 from requorum.etcd.survival.comparison import Comparison, Link
 from requorum.etcd.survival.records import History, Record, Source
@@ -47,6 +48,19 @@ def is_younger(history: History[Source], other: History[Source], compare: Compar
             return True
     # A cluster to which no user has written is never the original, even if it has other addresses.
     return history.is_blank and not other.is_blank
+
+
+def is_origin_unknown(
+    history: History[Source], histories: Sequence[History[Source]], compare: Comparison[Source]
+) -> bool:
+    """Return whether nothing rules out that emptied machines of another history have bootstrapped this one."""
+    for other in histories:
+        if other is history or is_younger(other, history, compare):
+            continue
+        for record, original in product(history.records, other.records):
+            if compare.has_bootstrapped_since(record, original) is None:
+                return True
+    return False
 
 
 def list_own(

@@ -1,12 +1,17 @@
 """What is known about one copy of the data, and about a group of copies that belong together."""
 
 from collections.abc import Hashable
-from dataclasses import dataclass
+from dataclasses import KW_ONLY, dataclass
 from typing import Generic, TypeVar
 
 from requorum.etcd.storage.keyless import Keyless, find_lacking
 
 Source = TypeVar("Source")
+
+
+def may_be(fact: bool | None) -> bool:
+    """Return whether a fact is true or unknown."""
+    return fact is not False
 
 
 @dataclass(frozen=True)
@@ -31,13 +36,18 @@ class Contents:
 
 @dataclass(frozen=True, eq=False)
 class Record(Generic[Source]):
-    """One copy. The defaults describe the intact data of a stopped member."""
+    """One copy.
+
+    No default vouches for a copy. A fact that can forbid something is either required, or None while it is unknown, and
+    its guard then applies. The other flags only permit something or order the copies, so False means "not known to be".
+    """
 
     name: str
     source: Source
     """The caller's own facts, which only its comparison and its wording read."""
     aliases: tuple[str, ...] = ()
     """The other names by which the operator can choose it."""
+    _: KW_ONLY
 
     # How far it has got.
     stored: Contents = Contents()
@@ -53,17 +63,17 @@ class Record(Generic[Source]):
 
     # Its condition.
     has_writes: bool = True
-    is_serving: bool = False
+    is_serving: bool
     quorum: Hashable = None
     """The same for all members that were seen to serve the same data; None if they were not compared."""
-    is_running: bool = False
-    is_eligible: bool = True
+    is_running: bool | None = None
+    is_eligible: bool
     """A cluster can continue from it as it is, without a salvage."""
-    is_damaged: bool = False
+    is_damaged: bool
     is_unreadable: bool = False
     """The damage hides how far it has got."""
     is_half_forced: bool = False
-    is_disputed: bool = False
+    is_disputed: bool | None = None
     """etcd, or a comparison of hashes, has found that the members of its cluster differ."""
     has_new_wal: bool = False
     """Its member has started without its WAL, so the database and the WAL may be of different clusters."""
@@ -77,18 +87,17 @@ class Record(Generic[Source]):
     """It is a spare that `requorum backup` has saved. Only a restore keeps its writes."""
     is_loose: bool = False
     """It is a member's database without any WAL, which cannot be placed in a history."""
-    owner: str = ""
-    """Whose member has written it, if it was copied from there."""
+    owner: str | None = None
+    """Whose member has written it, if it was copied from there; empty if it is its machine's own."""
     is_blank: bool = False
     """Its cluster was bootstrapped, and no user has written to it."""
-    is_restored: bool = False
+    is_restored: bool | None = None
 
     # What has been said about it.
-    is_unwanted: bool = False
+    is_unwanted: bool | None = None
     """The operator means to do without its machine."""
     is_replaced: bool = False
-    stays_stopped: bool = False
-    was_chosen: bool = False
+    was_chosen: bool | None = None
     """An earlier recovery has chosen it."""
     is_given_up: bool = False
     """An earlier recovery has chosen another history over it."""
@@ -116,7 +125,7 @@ class Record(Generic[Source]):
     def rank(self) -> tuple[int, ...]:
         """A sort key that is greater for a better survivor. As in a Raft election, the term counts before the index."""
         has_database = bool(self.stored.revision)  # Without one, nothing can be compared with it.
-        tie_breakers = self.reach.revision, self.was_chosen, self.committed, self.stored.revision
+        tie_breakers = self.reach.revision, bool(self.was_chosen), self.committed, self.stored.revision
         return has_database, *self.keepable, *self.last, *tie_breakers
 
     def lacks(self, other: Record[Source]) -> bool:

@@ -2,7 +2,7 @@
 
 from collections.abc import Sequence
 from contextlib import ExitStack, suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from itertools import combinations
 
 from requorum.common.consent import Consent
@@ -12,8 +12,8 @@ from requorum.common.wording import command, lines
 from requorum.etcd.storage.ancestry import is_produced_by
 from requorum.etcd.storage.descent import Relation, State, relate
 from requorum.etcd.storage.errors import DataError
-from requorum.etcd.survival.comparison import Comparison
-from requorum.etcd.survival.decision import Terms, decide
+from requorum.etcd.survival.comparison import Comparison, Link
+from requorum.etcd.survival.decision import Question, Terms, decide
 from requorum.etcd.survival.records import Record
 from requorum.offline.backups.snapshot_file import FileImage, SnapshotError, unreadable
 from requorum.offline.salvage.agreement import Copy, Disagreement, compare_keys
@@ -29,6 +29,9 @@ class _Conflicts(Comparison[Member]):
 
     def find_conflict(self, history: Sequence[Record[Member]], record: Record[Member]) -> str:
         return SEVERAL_HISTORIES if any({kept.source, record.source} in self.pairs for kept in history) else ""
+
+    def link(self, newer: Record[Member], older: Record[Member]) -> Link:
+        return Link.SHOWN  # The pairs are every objection.
 
 
 class Vote:
@@ -56,10 +59,11 @@ class Vote:
         records = []
         for member in involved:
             is_given_up = member not in recovered and any({member, other} in conflicts for other in recovered)
-            records.append(Record(member.name, member, is_given_up=is_given_up))
+            record = Record(member.name, member, is_serving=False, is_eligible=False, is_damaged=False)
+            records.append(replace(record, is_given_up=is_given_up))
         terms = Terms(Consent(Decisions(survivor=self._provider.preferred)), is_name_enough=True)
         decision = decide(records, _Conflicts(conflicts), terms)
-        if decision.question:
+        if decision.question is Question.HISTORY:
             choices = (command(self._provider.advice.keeping(member.name, target)) for member in involved)
             remedy = lines("To keep the history of one member, run its command:", *choices)
             raise SnapshotError(Problem("histories-differ", "", SEVERAL_HISTORIES, remedy), offers_command=True)

@@ -1,21 +1,24 @@
 """Describe and compare the volumes for `decide`, and read the state of the cluster from the newest one."""
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from itertools import chain
 
 from requorum.common.consent import Consent
 from requorum.common.decisions import Decisions
-from requorum.common.problems import Problem, RefusalError
+from requorum.common.problems import Evidence, Problem, RefusalError
+from requorum.common.wording import lines, rerun_with
 from requorum.etcd.alarms import CORRUPT, NOSPACE
 from requorum.etcd.api.responses import Member, MemberList
 from requorum.etcd.storage.keyless import find_lacking
 from requorum.etcd.storage.membership import with_known_urls
 from requorum.etcd.storage.usage import Usage
-from requorum.etcd.survival.comparison import NOT_COMPARED, Comparison, Shortfall
+from requorum.etcd.survival.comparison import NOT_COMPARED, Comparison, Link, Shortfall
 from requorum.etcd.survival.decision import Decision, Question, Terms, decide
 from requorum.etcd.survival.histories import list_own
-from requorum.etcd.survival.records import Record
+from requorum.etcd.survival.records import History, Record
+from requorum.run.choices import describe_empty_survivor
+from requorum.statefulset.facts.marker import PLAIN_RESTORE
 from requorum.statefulset.facts.survey import Replica, Survey, names_of
 from requorum.statefulset.facts.volume import Volume
 from requorum.statefulset.rules.fence import find_given_up
@@ -41,56 +44,104 @@ def record_volume(name: str, volume: Volume) -> Record[Volume]:
         cluster_id=volume.cluster_id,
         last=volume.last,
         committed=volume.committed,
+        has_writes=volume.has_writes,
+        is_serving=False,
         is_eligible=not volume.damage,
         is_damaged=bool(volume.damage),
         is_unreadable=bool(volume.damage),
     )
 
 
+def record_serving(group: Sequence[Replica], volume: Volume, rivals: Iterable[Volume]) -> Record[Volume]:
+    """Describe members that serve the same data. Clients may write to it at any time, so it is always a history.
+
+    It counts as blank only beside data with a known write. Otherwise the operator could not choose it over mere damage.
+    """
+    has_rival = any(rival.revision > 1 or rival.unapplied_writes for rival in rivals)
+    return replace(
+        record_volume(group[0].name, volume),
+        aliases=names_of(group[1:]),
+        has_writes=True,
+        is_serving=True,
+        is_disputed=any(replica.has_alarm(CORRUPT) for replica in group),
+        is_blank=has_rival and not volume.has_writes,
+    )
+
+
 def find_discarded(
-    survey: Survey, volumes: Mapping[str, Volume], decisions: Decisions, inspector: Inspector, *, is_restore: bool
+    survey: Survey, volumes: Mapping[str, Volume], decisions: Decisions, inspector: Inspector, request: str
 ) -> tuple[str, ...]:
-    """Return the pods whose history is not the survivor's. Raises RefusalError if none is chosen among several."""
-    if is_restore:  # The snapshot replaces every history, so there is none to choose.
+    """Return the pods whose history is not the survivor's. Raises RefusalError if the operator has to decide."""
+    if request.startswith(PLAIN_RESTORE):  # The snapshot replaces every history, so there is none to choose.
         return ()
     given_up = find_given_up(survey, {pod: volume for pod, volume in volumes.items() if volume.has_writes}, decisions)
     quorums = {replica.name: number for number, group in enumerate(survey.histories) for replica in group}
+    begun = survey.uninstalled_rebuild
+    accepted = begun.discarded if begun else ()
     records = []
-    for name in survey.replicas:
+    for name, replica in survey.replicas.items():
         volume = volumes.get(name, Volume())
-        record = replace(record_volume(name, volume), has_writes=volume.has_writes, is_given_up=name in given_up)
+        record = record_volume(name, volume)
         if name in quorums:
-            record = replace(record, is_serving=True, quorum=quorums[name])
-        records.append(record)
+            record = replace(record_serving([replica], volume, volumes.values()), quorum=quorums[name])
+        records.append(replace(record, is_given_up=name in given_up, is_loss_accepted=name in accepted))
     has_alarm = find_fatal_alarm(survey, find_newest_alarms(volumes)) == CORRUPT
-    compare = _VolumeComparison(survey, inspector, decisions.survivor, has_alarm)
-    decision = decide(records, compare, Terms(Consent(decisions), is_name_enough=True))
+    compare = _VolumeComparison(inspector, survey, decisions.survivor, has_alarm)
+    decision = decide(records, compare, Terms(Consent(decisions)))
     if decision.question is Question.HISTORY:
         raise RefusalError([_ask_for_history(decision, compare)])
+    # The operator has asked for a replay, has confirmed an interrupted run, or was asked while members served.
+    is_settled = request or survey.marker or (decision.survivor and decision.survivor.is_serving)
+    if decision.question is Question.NOT_ELIGIBLE and not is_settled:
+        raise RefusalError([describe_empty_survivor(decisions.survivor, decision.flags)])
+    if decision.subject and decision.survivor and not is_settled:
+        raise RefusalError([_ask_for_salvage(decision.subject, decision.survivor, decision.flags)])
     return tuple(record.name for record in decision.discarded)
 
 
+def _ask_for_salvage(damaged: Record[Volume], survivor: Record[Volume], advised: Decisions) -> Problem:
+    summary = lines(f"It cannot start, but it has writes that {survivor.name} lacks.", *damaged.source.damage[:1])
+    remedy = f"To keep the data of {damaged.name}, {rerun_with(advised)}. Requorum rebuilds the cluster with it."
+    return Problem("damaged-member-ahead", damaged.name, summary, remedy, advised, Evidence.DAMAGED_DATA)
+
+
 def _ask_for_history(decision: Decision[Volume], compare: _VolumeComparison) -> Problem:
-    recommended = decision.recommended
     volumes = {}
     newest = []
-    complete = ""
     for history in decision.histories:
         own = list_own(history, decision.histories, compare)
         volumes.update({record.name: record.source for record in own})
         newest.append(own[0].name)
-        if recommended and recommended.kept is history and recommended.others and not recommended.losing:
-            complete = own[0].name
     volumes = dict(sorted(volumes.items()))
-    return ask_among_volumes(
-        "The volumes have different histories.", volumes, compare_choices(newest, compare.inspector), complete
-    )
+    choices = compare_choices(newest, compare.inspector)
+    return ask_among_volumes("The volumes have different histories.", volumes, choices, decision.flags)
 
 
 @dataclass
-class _VolumeComparison(Comparison[Volume]):
-    survey: Survey
+class PodComparison(Comparison[Volume]):
+    """What holds for any two pods of a StatefulSet. It is unknown which of two histories was bootstrapped later."""
+
     inspector: Inspector
+
+    def link(self, newer: Record[Volume], older: Record[Volume]) -> Link:
+        return Link.SHOWN  # `find_conflict` has every objection.
+
+    def find_shortfall(self, kept: Record[Volume], other: Record[Volume]) -> Shortfall:
+        if not kept.is_serving and self.inspector.is_ahead_of(kept.name, other.name):
+            return Shortfall()
+        # A store at revision 1 has never had a key. A start script may have added the users that the kept data has too.
+        is_comparable = kept.reach.keyless and other.reach.keyless
+        if is_comparable and other.reach.revision == 1 < kept.reach.revision and not kept.reach.lacks(other.reach):
+            return Shortfall()
+        return NOT_COMPARED
+
+    def is_unrelated(self, other: History[Volume], kept: History[Volume], others: Sequence[History[Volume]]) -> bool:
+        return False  # Every pod is meant to be a member of this cluster.
+
+
+@dataclass
+class _VolumeComparison(PodComparison):
+    survey: Survey
     survivor: str
     has_corrupt_alarm: bool
 
@@ -100,10 +151,12 @@ class _VolumeComparison(Comparison[Volume]):
                 return f"{member.name} and {record.name} have different data."
         return ""
 
-    def find_shortfall(self, kept: Record[Volume], other: Record[Volume]) -> Shortfall:
-        return Shortfall() if self.inspector.is_ahead_of(kept.name, other.name) else NOT_COMPARED
+    def has_later_writes(self, record: Record[Volume], survivor: Record[Volume]) -> bool:
+        return survivor.lacks(record)
 
     def _are_different(self, record: Record[Volume], other: Record[Volume]) -> bool:
+        if record.is_blank != other.is_blank:
+            return True
         # The rebuild clears this alarm, which may be the only sign of a difference. The keys are therefore compared too.
         if self.has_corrupt_alarm and not (record.is_damaged or other.is_damaged):
             loss = self.inspector.compare_keys(record.name, other.name)
@@ -133,21 +186,27 @@ class _VolumeComparison(Comparison[Volume]):
         # A WAL that has lost its database needs that of the members which it continues.
         if not stopped.stored.revision and self.inspector.is_ahead_of(stopped.name, first.name):
             return False
-        return _has_other_writes(stopped.name, stopped.source, first, self.inspector)
+        return has_other_writes(stopped.name, stopped.source, first, self.inspector)
 
 
 @dataclass
-class ServedComparison(Comparison[Volume]):
-    """Compares volumes with a snapshot of a serving member."""
+class ServedComparison(PodComparison):
+    """Compares a serving cluster with the volumes for which `has_other_writes` holds."""
 
-    serving: Replica
-    inspector: Inspector
+    def find_conflict(self, history: Sequence[Record[Volume]], record: Record[Volume]) -> str:
+        for member in history:
+            if self._are_different(member, record):
+                return f"{member.name} and {record.name} have different data."
+        return ""
 
-    def has_later_writes(self, record: Record[Volume], survivor: Record[Volume]) -> bool:
-        return _has_other_writes(record.name, record.source, self.serving, self.inspector)
+    def _are_different(self, record: Record[Volume], other: Record[Volume]) -> bool:
+        stopped, rival = sorted((record, other), key=lambda copy: copy.is_serving)
+        if not rival.is_serving:
+            return self.inspector.shares_history(stopped.name, rival.name) is False
+        return rival.is_blank or not self.inspector.is_ahead_of(stopped.name, rival.name)
 
 
-def _has_other_writes(name: str, volume: Volume, serving: Replica, inspector: Inspector) -> bool:
+def has_other_writes(name: str, volume: Volume, serving: Replica, inspector: Inspector) -> bool:
     """Return whether a volume may have acknowledged writes that a serving member lacks."""
     if not volume.has_writes or serving.status is None:
         return False

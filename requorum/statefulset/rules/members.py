@@ -5,8 +5,8 @@ from dataclasses import dataclass, replace
 from itertools import permutations
 
 from requorum.common import invocation
-from requorum.common.consent import Consent
-from requorum.common.decisions import Decisions
+from requorum.common.consent import Consent, LossKind, flags_for
+from requorum.common.decisions import UNDECIDED, Decisions
 from requorum.common.problems import Evidence, Problem, refuse_if
 from requorum.common.text import plural
 from requorum.common.wording import command, lines, rerun_with
@@ -255,12 +255,11 @@ def ask_for_survivor(
     revisions: Mapping[str, int],
     key_counts: Mapping[str, int],
     choices: Sequence[Choice] = (),
-    complete: str = "",
+    advised: Decisions = UNDECIDED,
 ) -> Problem:
     """Return the refusal for data that cannot form one cluster. A majority may be a new, empty cluster.
 
-    A pod is recommended only if no other has any write, or if it is known to be `complete`, with every write of the
-    others. A revision of 0 is unknown.
+    `advised` are the flags that `decide` recommends. Without any, two pods are offered. A revision of 0 is unknown.
     """
     key_counts = dict(key_counts)
     for choice in choices:
@@ -273,25 +272,28 @@ def ask_for_survivor(
     for name in sorted(revisions):
         keys = f", {plural(key_counts[name], 'key')}" if revisions[name] and name in key_counts else ""
         listed.append(command(f"{name}: revision {revisions[name] or 'unknown'}{keys}"))
+    complete = "" if Consent(advised).accepts_some_loss else advised.survivor
     listed += (describe_choice(choice.kept, choice.other, choice.loss) for choice in choices if choice.kept != complete)
     summary = lines(finding, *listed)
     remedy = (
         "Choose the pod whose data is kept. Any other history is moved aside, and clients no longer see its writes."
     )
-    # A store at revision 1 was never written to, so nothing is lost with it.
-    if all(revisions[name] == 1 for name in ordered[:-1]):
+    # A store at revision 1 has never had a key, so it is not offered, even by a check that has read no volume.
+    if not advised and all(revisions[name] == 1 for name in ordered[:-1]):
         remedy += f" Only {ordered[-1]} has any."
-        return Problem("split-history", "", summary, remedy, Decisions(survivor=ordered[-1]), Evidence.CONFLICTING_DATA)
-    if complete:
-        decision = Decisions(survivor=complete)
-        remedy = f"{complete} has every write of the others, and later ones. To keep them, {rerun_with(decision)}."
-        return Problem("split-history", "", summary, remedy, decision, Evidence.CONFLICTING_DATA)
+        advised = Decisions(survivor=ordered[-1])
+    elif complete:
+        remedy = f"{complete} has every write of the others. To keep its data, {rerun_with(advised)}."
+    elif advised:
+        remedy = lines(remedy, f"To keep the data of {advised.survivor}, {rerun_with(advised)}.")
+    if advised:
+        return Problem("split-history", "", summary, remedy, advised, Evidence.CONFLICTING_DATA)
     problem = Problem("split-history", "", summary, remedy, evidence=Evidence.CONFLICTING_DATA)
     # The choices have one pod of each history. Any other pod of that history would give the same cluster.
     compared = {choice.kept for choice in choices}
     *_, second, first = [name for name in ordered if name in compared or not compared]
-    keep_second = Decisions(survivor=second)
-    keep_first = Decisions(survivor=first)
+    keep_second = flags_for(LossKind.OTHER_HISTORY, second)
+    keep_first = flags_for(LossKind.OTHER_HISTORY, first)
     return problem.offering(
         keep_first,
         f"To keep the data of {second}, {rerun_with(keep_second)}.",
@@ -301,14 +303,14 @@ def ask_for_survivor(
 
 
 def ask_among_volumes(
-    finding: str, volumes: Mapping[str, Volume], choices: Sequence[Choice] = (), complete: str = ""
+    finding: str, volumes: Mapping[str, Volume], choices: Sequence[Choice] = (), advised: Decisions = UNDECIDED
 ) -> Problem:
     revisions = {name: volume.highest_revision for name, volume in volumes.items()}
     key_counts = {name: volume.key_count for name, volume in volumes.items() if volume.key_count is not None}
-    return ask_for_survivor(finding, revisions, key_counts, choices, complete)
+    return ask_for_survivor(finding, revisions, key_counts, choices, advised)
 
 
-def check_served_data(survey: Survey, choices: Sequence[Choice] = ()) -> list[Problem]:
+def check_served_data(survey: Survey, choices: Sequence[Choice] = (), advised: Decisions = UNDECIDED) -> list[Problem]:
     """Return the request for a survivor if the serving members have different data."""
     if len(survey.histories) < 2:
         return []
@@ -317,8 +319,5 @@ def check_served_data(survey: Survey, choices: Sequence[Choice] = ()) -> list[Pr
     for first, *_ in reversed(survey.histories):
         revisions[first.name] = first.fingerprint.revision if first.fingerprint else first.revision
     key_counts = {replica.name: replica.key_count for replica in survey.serving if replica.key_count is not None}
-    return [
-        ask_for_survivor(
-            f"The pods serve different data, whether or not they are Ready: {sides}.", revisions, key_counts, choices
-        )
-    ]
+    finding = f"The pods serve different data, whether or not they are Ready: {sides}."
+    return [ask_for_survivor(finding, revisions, key_counts, choices, advised)]

@@ -14,9 +14,9 @@ from requorum.common.problems import Problem, RefusalError, refuse_if
 from requorum.etcd.alarms import NOSPACE
 from requorum.etcd.api.responses import MemberList
 from requorum.etcd.storage.membership import quorum_of
-from requorum.etcd.survival.comparison import Comparison
+from requorum.etcd.survival.comparison import OneHistory
 from requorum.etcd.survival.decision import Terms, decide
-from requorum.statefulset.facts.marker import PLAIN_RESTORE, Replacement
+from requorum.statefulset.facts.marker import Replacement
 from requorum.statefulset.facts.survey import Replica, Survey, names_of
 from requorum.statefulset.facts.volume import Volume
 from requorum.statefulset.rules.causes import explain_failure, find_data_fault, needs_new_pod
@@ -84,7 +84,7 @@ def _plan_without(
     examined = examine_members(survey, list(survey.replicas.values()), decisions, inspector, unfit)
     volumes = examined.volumes
     refuse_if(check_no_open_data(survey, volumes, decisions))
-    discarded = find_discarded(survey, volumes, decisions, inspector, is_restore=request.startswith(PLAIN_RESTORE))
+    discarded = find_discarded(survey, volumes, decisions, inspector, request)
     sources = {pod: volume for pod, volume in volumes.items() if volume.has_writes and pod not in discarded}
     fatal_alarm = find_fatal_alarm(survey, find_newest_alarms(sources))
     inputs = RebuildInput(examined, sources, discarded, fatal_alarm, request)
@@ -161,10 +161,12 @@ def _find_intact_majority(survey: Survey, examined: Examined) -> _Majority | Non
         return None
     records = []
     for name, volume in current.items():
-        records.append(replace(record_volume(name, volume), is_eligible=survey.replicas[name] in intact))
+        # A cluster without any write can start too.
+        is_eligible = survey.replicas[name] in intact
+        records.append(replace(record_volume(name, volume), has_writes=True, is_eligible=is_eligible))
     # The histories have been compared. What remains is whether a start would lose the writes of a damaged volume.
-    decision = decide(records, Comparison(), Terms())
-    if decision.survivor is None or decision.needs_salvage:
+    decision = decide(records, OneHistory(), Terms())
+    if decision.survivor is None or decision.later:
         return None
     return _Majority(cluster, intact, decision.survivor.source, tuple(replacements.values()))
 

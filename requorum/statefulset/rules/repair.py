@@ -1,6 +1,6 @@
 """Plan the work for a cluster that has quorum.
 
-Invariant: a member's data is discarded only if the serving cluster has all of it, or the operator has chosen that cluster.
+Invariant: a member's data is discarded only if the serving cluster has all of it, or the operator has accepted its loss.
 Emptied pods can bootstrap a cluster with the old ID, and the failed member then has the only copy of the real data.
 """
 
@@ -17,9 +17,7 @@ from requorum.etcd.alarms import CORRUPT, NOSPACE, suggest_quota, warn_of_quota
 from requorum.etcd.api.responses import MemberList
 from requorum.etcd.storage.keyless import find_lacking
 from requorum.etcd.storage.membership import quorum_of
-from requorum.etcd.survival.comparison import Comparison
-from requorum.etcd.survival.decision import Decision, Terms, decide
-from requorum.etcd.survival.records import Record
+from requorum.etcd.survival.decision import Decision, Question, Terms, decide
 from requorum.remote.probes.space import SEGMENT
 from requorum.run.choices import describe_keyless
 from requorum.run.damage import describe_damaged_source
@@ -28,7 +26,13 @@ from requorum.statefulset.facts.survey import Replica, Survey, names_of
 from requorum.statefulset.facts.volume import Volume
 from requorum.statefulset.rules.causes import explain_failure, find_data_fault, needs_new_pod
 from requorum.statefulset.rules.fence import fence_after_repair, is_earlier_cluster, is_given_up, postpone_cut_off_joins
-from requorum.statefulset.rules.histories import ServedComparison
+from requorum.statefulset.rules.histories import (
+    PodComparison,
+    ServedComparison,
+    has_other_writes,
+    record_serving,
+    record_volume,
+)
 from requorum.statefulset.rules.members import (
     Examined,
     ask_among_volumes,
@@ -99,16 +103,35 @@ def _has_alarm_for_rebuild(survey: Survey) -> bool:
 
 def _choose_history(survey: Survey, decisions: Decisions, inspector: Inspector) -> Sequence[Replica]:
     """Return the serving members whose data is kept; none if the survivor is not among them."""
+    if len(survey.histories) == 1:
+        return survey.histories[0]
+    groups = {group[0].name: group for group in survey.histories}
+    served = {name: _read_served(group, inspector) for name, group in groups.items()}
     records = []
-    for number, group in enumerate(survey.histories):
-        records.append(Record(group[0].name, group, names_of(group), is_serving=True, quorum=number))
-    decision = decide(records, Comparison(), Terms(Consent(decisions), is_name_enough=True))
+    for name, group in groups.items():
+        record = record_serving(group, served[name], served.values())
+        records.append(replace(record, quorum=name, is_loss_accepted=_was_chosen_against(survey, group)))
+    decision = decide(records, PodComparison(inspector), Terms(Consent(decisions)))
     if decision.survivor:
-        return decision.survivor.source
-    if decisions.survivor:
+        return groups[decision.survivor.name]
+    if decisions.survivor and decisions.survivor not in names_of(survey.serving):
         return []
-    choices = compare_choices((record.name for record in records), inspector)
-    raise RefusalError(check_served_data(survey, choices))
+    raise RefusalError(check_served_data(survey, compare_choices(groups, inspector), decision.flags))
+
+
+def _read_served(group: Sequence[Replica], inspector: Inspector) -> Volume:
+    """Return what some members serve. A snapshot cannot start by itself, which is no damage."""
+    return replace(inspector.served(group[0]), damage=())
+
+
+def _was_chosen_against(survey: Survey, group: Sequence[Replica]) -> bool:
+    """Return whether an interrupted repair or a fence records the choice of another serving cluster over these members."""
+    discarded = {replacement.pod for replacement in survey.replacements if replacement.discards_writes}
+    rivals = [replica for replica in survey.serving if replica not in group]
+    for name in names_of(group):
+        if name not in discarded and not any(is_given_up(survey, name, rival) for rival in rivals):
+            return False
+    return True
 
 
 def _replace_serving(survey: Survey, history: Sequence[Replica], decisions: Decisions) -> Iterator[Replacement]:
@@ -161,17 +184,20 @@ def _choose_remedies(
 ) -> Work | None:
     """Decide for each failed member whether it keeps its data. The first rule that applies to it wins.
 
-    Returns None if the operator has chosen its data over the serving cluster's. Raises RefusalError.
+    Returns None if its data is to replace the serving cluster's. Raises RefusalError.
     """
     # If several volumes have other writes, the operator is asked about the newest.
     newest_first = sorted(examined.volumes.items(), key=lambda item: item[1].extent, reverse=True)
     examined = replace(examined, volumes=dict(newest_first))
     decision = _compare_with_cluster(survey, examined, kept, decisions, inspector)
+    is_quorum_discarded = decision.kept is not None and not decision.kept.is_serving
+    if is_quorum_discarded and decision.question is not Question.HISTORY:
+        return None  # The rebuild asks about anything else.
+    if decision.question:
+        raise RefusalError([_ask_for_survivor(decision, kept[0], inspector)])
     if decision.needs_salvage:
         return None
-    if decision.subject:
-        raise RefusalError([_ask_for_survivor(decision.subject.name, decision.subject.source, kept[0], inspector)])
-    discarded = [record.name for record in decision.later]
+    discarded = [record.name for record in (*decision.later, *decision.discarded)]
     start = []
     replacements = []
     abandoned = []
@@ -212,11 +238,18 @@ def _compare_with_cluster(
     survey: Survey, examined: Examined, kept: Sequence[Replica], decisions: Decisions, inspector: Inspector
 ) -> Decision[Volume]:
     """Return what becomes of the failed members' writes that the serving cluster lacks."""
-    records = [Record(replica.name, Volume(), is_serving=True) for replica in kept]
+    rivals = {}
     for name, volume in examined.volumes.items():
-        if not _is_being_discarded(survey, examined, name):
-            records.append(Record(name, volume, is_loss_accepted=is_given_up(survey, name, kept[0])))
-    return decide(records, ServedComparison(kept[0], inspector), Terms(Consent(decisions), is_name_enough=True))
+        if not _is_being_discarded(survey, examined, name) and has_other_writes(name, volume, kept[0], inspector):
+            rivals[name] = volume
+    if not rivals:
+        return Decision()
+    records = [record_serving(kept, _read_served(kept, inspector), rivals.values())]
+    for name, volume in rivals.items():
+        # Naming a fenced pod reverses the earlier choice.
+        is_fenced_out = is_given_up(survey, name, kept[0]) and name != decisions.survivor
+        records.append(replace(record_volume(name, volume), is_given_up=is_fenced_out))
+    return decide(records, ServedComparison(inspector), Terms(Consent(decisions)))
 
 
 def _is_being_discarded(survey: Survey, examined: Examined, name: str) -> bool:
@@ -236,18 +269,24 @@ def _can_start_help(survey: Survey, replica: Replica) -> bool:
     return needs_new_pod(survey, replica) or is_waiting_needlessly(survey, replica)
 
 
-def _ask_for_survivor(name: str, volume: Volume, serving: Replica, inspector: Inspector) -> Problem:
+def _ask_for_survivor(decision: Decision[Volume], serving: Replica, inspector: Inspector) -> Problem:
+    """Return the choice between the serving cluster and a volume: the advised one, or else the newest."""
+    rivals = {}
+    for history in decision.histories:
+        rivals.update({record.name: record.source for record in history.records if not record.is_serving})
+    name = decision.flags.survivor
+    if name not in rivals:
+        name = max(rivals, key=lambda pod: rivals[pod].extent)
+    volume = rivals[name]
     served = inspector.served(serving)
     finding = f"The volume of {name} may have writes that the serving cluster lacks. That cluster may be a new one."
-    complete = ""
     if inspector.is_ahead_of(name, serving.name):
         finding = f"The volume of {name} has writes that the serving cluster lacks."
-        complete = name
     lacking = find_lacking(served.keyless, volume.keyless)
     if lacking:
         finding = lines(finding, describe_keyless(serving.name, name, lacking))
     volumes = {name: volume, serving.name: served}
-    return ask_among_volumes(finding, volumes, compare_choices(volumes, inspector), complete)
+    return ask_among_volumes(finding, volumes, compare_choices(volumes, inspector), decision.flags)
 
 
 def _is_stuck_at_old_quota(survey: Survey, kept: Sequence[Replica], data: Volume) -> bool:

@@ -104,7 +104,8 @@ def test_emptied_pods_have_bootstrapped_a_cluster(deploy, tmp_path, survivor):
     assert "[split-history]" in user.run("recover", exit=6)
     assert "etcd-0: revision 2, 100 keys" in user.output
     assert "loses 100 keys that only etcd-0 has" in user.output
-    user.run("recover", "--survivor", survivor)
+    assert "--accept-loss" in user.run("recover", "--survivor", survivor, exit=6)
+    user.run("recover", "--survivor", survivor, "--accept-loss")
     discarded = user.python(*user.advised("python -m requorum get")[2:], "--keys-only")
     assert discarded.count("/app/") >= 100 if survivor == "etcd-1" else "/app/other" in discarded
     user.python("requorum", "verify", str(user.journals()[-1].parent))

@@ -21,6 +21,7 @@ from requorum.k3s.rules import Judge
 from requorum.k3s.settings import Token
 from requorum.k3s.work import Work
 from requorum.offline.logs.causes import find_logged_causes
+from requorum.offline.salvage.inspection.member import Inspection
 from requorum.remote.probes.distributions import DISTRIBUTIONS
 from requorum.remote.probes.space import SEGMENT
 from requorum.run.unknown import UnreachableHost
@@ -139,6 +140,18 @@ def test_the_choice_between_histories_says_which_one_serves(split):
     summary = refusal.value.problems[-1].summary
     assert re.search(r"etcd-0, etcd-1: revision \d+, serving", summary)
     assert re.search(r"etcd-2: revision \d+, not serving", summary)
+
+
+def test_a_running_cluster_without_a_common_address_has_to_be_named(split, monkeypatch):
+    foreign = split.inspections["etcd-2"]
+    members = Inspection.members.fget
+    monkeypatch.setattr(Inspection, "members", property(lambda data: () if data is foreign else members(data)))
+    split.change("etcd-2", is_running=True, peer_url="https://elsewhere.invalid:2380")
+    with pytest.raises(RefusalError) as refusal:
+        split.diagnose(survivor="etcd-0", accept_loss=True)
+    advised = refusal.value.problems[-1].decisions
+    assert advised == Decisions(survivor="etcd-0", accept_loss=True, replace=("etcd-2",))
+    assert split.diagnose(survivor="etcd-0", accept_loss=True, replace=("etcd-2",)).plan(Work).rejoins == ("etcd-2",)
 
 
 def test_a_server_whose_history_is_discarded_rejoins(split):

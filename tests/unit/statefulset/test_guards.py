@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from requorum.common.decisions import UNDECIDED
+from requorum.common.decisions import UNDECIDED, Decisions
 from requorum.etcd.storage.auth_store import AuthStore
 from requorum.etcd.storage.keyless import Keyless
 from requorum.statefulset.facts.fence import FENCE, Fence
@@ -53,7 +53,8 @@ INTACT = {number: volume(number, keyless=KEYLESS, last_keyless=KEYLESS) for numb
 def test_a_damaged_volume_can_be_ahead_at_the_same_revision(fields, is_ahead):
     volumes = INTACT | {2: volume(2, damage=DAMAGE, **fields)}
     assert diagnose(ONE_DOWN, volumes).may_continue != is_ahead
-    assert work_of(diagnose(STOPPED, volumes)).stops_all == is_ahead
+    assert diagnose(STOPPED, volumes).may_continue != is_ahead
+    assert work_of(diagnose(STOPPED, volumes, Decisions(survivor="etcd-2"))).stops_all == is_ahead
 
 
 @pytest.mark.parametrize(

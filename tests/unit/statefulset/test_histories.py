@@ -29,12 +29,13 @@ SPLIT = survey(serving(0, revision=5), serving(1, revision=5), serving(2))
 ONE_DOWN = survey(serving(0), serving(1), crashing(2))
 STOPPED = survey(*map(absent, range(3)))
 DAMAGE = ("Its WAL is truncated.",)
+KEEP_LAST = Decisions(survivor="etcd-2", accept_loss=True)
 ONE_KEY = KeySample(1, [b"/a"])
 
 
 @pytest.mark.parametrize("survivor", ["etcd-0", "etcd-1"])
 def test_choosing_the_serving_majority_replaces_the_other_history_and_states_the_loss(survivor):
-    diagnosis = diagnose(SPLIT, decisions=Decisions(survivor=survivor))
+    diagnosis = diagnose(SPLIT, decisions=Decisions(survivor=survivor, accept_loss=True))
     work = work_of(diagnosis)
     [replacement] = work.replacements
     assert (replacement.pod, replacement.old_id, replacement.discards_writes) == ("etcd-2", "a2", True)
@@ -43,7 +44,7 @@ def test_choosing_the_serving_majority_replaces_the_other_history_and_states_the
 
 
 def test_choosing_the_serving_minority_rebuilds_from_it_alone():
-    diagnosis = diagnose(SPLIT, decisions=Decisions(survivor="etcd-2"))
+    diagnosis = diagnose(SPLIT, decisions=KEEP_LAST)
     rebuild = work_of(diagnosis).rebuild
     assert diagnosis.verdict is Verdict.RESTORE
     assert (rebuild.sources, rebuild.discarded, rebuild.pods) == (("etcd-2",), ("etcd-0", "etcd-1"), PODS)
@@ -53,13 +54,13 @@ def test_choosing_the_serving_minority_rebuilds_from_it_alone():
 
 def test_choosing_a_cluster_of_one_does_not_count_the_votes_of_the_other_cluster():
     cluster = survey(serving(0, revision=5), serving(1, revision=5), serving(2, listed=(2,)))
-    work = work_of(diagnose(cluster, decisions=Decisions(survivor="etcd-2")))
+    work = work_of(diagnose(cluster, decisions=KEEP_LAST))
     assert (work.kept, work.replaced, work.rebuild) == (("etcd-2",), ("etcd-0", "etcd-1"), None)
 
 
 def test_choosing_a_stopped_member_discards_only_the_serving_history_that_it_contradicts():
     cluster = survey(serving(0, revision=5), serving(1), crashing(2))
-    work = work_of(diagnose(cluster, decisions=Decisions(survivor="etcd-2"), other_history=("etcd-0",)))
+    work = work_of(diagnose(cluster, decisions=KEEP_LAST, other_history=("etcd-0",)))
     assert (work.rebuild.sources, work.rebuild.discarded) == (("etcd-1", "etcd-2"), ("etcd-0",))
 
 
@@ -69,6 +70,25 @@ def test_choosing_a_stopped_member_discards_only_the_serving_history_that_it_con
 )
 def test_no_other_flag_chooses_a_history(cluster, decisions):
     refusal(diagnose(cluster, decisions=decisions, other_history=("etcd-2",)), "split-history")
+
+
+@pytest.mark.parametrize("cluster", [SPLIT, ONE_DOWN, STOPPED], ids=["both serve", "one serves", "none serves"])
+@pytest.mark.parametrize("survivor", ["etcd-0", "etcd-2"])
+def test_a_name_alone_discards_no_write(cluster, survivor):
+    diagnosis = diagnose(cluster, decisions=Decisions(survivor=survivor), other_history=("etcd-2",))
+    assert refusal(diagnosis, "split-history").decisions == Decisions(survivor=survivor, accept_loss=True)
+
+
+def test_a_repair_that_was_confirmed_with_only_a_name_resumes_while_both_histories_serve():
+    discarding = Replacement("etcd-2", "It has another history.", "a2", discards_writes=True)
+    cluster = replace(SPLIT, marker=marker(replacements=(discarding,)))
+    assert work_of(diagnose(cluster, decisions=Decisions(survivor="etcd-0"))).replacements == (discarding,)
+
+
+def test_a_rebuild_that_was_confirmed_without_a_name_resumes_with_its_damaged_source():
+    cluster = survey(*map(held, range(3)), marker=rebuilding("stopping"))
+    ahead = volume(2, revision=REVISION + 1, damage=DAMAGE)
+    assert work_of(diagnose(cluster, {2: ahead})).rebuild.sources == PODS
 
 
 @pytest.mark.parametrize("first", [serving(0), absent(0)], ids=["beside a serving member", "stopped"])

@@ -67,12 +67,14 @@ def test_a_bootstrapped_majority_without_writes_is_not_started():
 
 def test_a_damaged_volume_that_is_ahead_is_salvaged():
     ahead = volume(2, revision=REVISION + 50, damage=("Its WAL is missing.",))
-    assert "etcd-2" in work_of(diagnose(STOPPED, {2: ahead})).rebuild.sources
+    advised = refusal(diagnose(STOPPED, {2: ahead}), "damaged-member-ahead").decisions
+    assert advised == Decisions(survivor="etcd-2")
+    assert "etcd-2" in work_of(diagnose(STOPPED, {2: ahead}, advised)).rebuild.sources
 
 
 def test_two_histories_need_a_survivor():
     refusal(diagnose(STOPPED, other_history=("etcd-2",)), "split-history")
-    diagnosis = diagnose(STOPPED, decisions=Decisions(survivor="etcd-2"), other_history=("etcd-2",))
+    diagnosis = diagnose(STOPPED, decisions=Decisions(survivor="etcd-2", accept_loss=True), other_history=("etcd-2",))
     assert work_of(diagnosis).rebuild.sources == ("etcd-2",)
     assert "etcd-0, etcd-1" in diagnosis.loss
 
@@ -202,7 +204,9 @@ def test_a_restore_replaces_every_history_and_counts_what_the_newest_loses():
 @pytest.mark.parametrize(("ahead", "is_salvaged"), [(0, False), (1, True)])
 def test_a_start_is_enough_if_an_intact_wal_has_the_writes_of_a_damaged_volume(ahead, is_salvaged):
     damaged = volume(2, revision=REVISION + 5 + ahead, damage=("Its WAL is missing.",))
-    assert work_of(diagnose(STOPPED, {1: volume(1, unapplied_writes=5), 2: damaged})).stops_all == is_salvaged
+    volumes = {1: volume(1, unapplied_writes=5), 2: damaged}
+    decisions = Decisions(survivor="etcd-2" if is_salvaged else "")
+    assert work_of(diagnose(STOPPED, volumes, decisions)).stops_all == is_salvaged
 
 
 def test_no_majority_is_counted_while_the_member_list_may_be_changing():

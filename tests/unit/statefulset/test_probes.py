@@ -86,7 +86,7 @@ def test_an_unknown_quota_is_not_taken_for_the_default():
 def test_corrupt_members_with_other_keys_need_a_survivor():
     cluster = all_killed(alarm("CORRUPT"))
     refusal(diagnose(cluster, volumes_with("CORRUPT")), "split-history")
-    work = work_of(diagnose(cluster, volumes_with("CORRUPT"), Decisions(survivor="etcd-1")))
+    work = work_of(diagnose(cluster, volumes_with("CORRUPT"), Decisions(survivor="etcd-1", accept_loss=True)))
     assert work.rebuild.sources == ("etcd-1",)
 
 

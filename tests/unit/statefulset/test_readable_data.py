@@ -31,7 +31,7 @@ def test_the_advised_command_keeps_the_writes_that_a_lagging_quorum_lacks(cluste
 
 
 def test_writes_that_are_given_up_are_counted_first():
-    diagnosis = diagnose(ONE_DOWN, {2: AHEAD}, Decisions(survivor="etcd-0"))
+    diagnosis = diagnose(ONE_DOWN, {2: AHEAD}, Decisions(survivor="etcd-0", accept_loss=True))
     assert "loses 1 key that only etcd-2 has" in diagnosis.loss
     assert "1 key" not in "".join(diagnosis.possible_loss.stable_lines)
     assert "loses 1 key that only etcd-0 has" in diagnose(ONE_DOWN, {2: AHEAD}, Decisions(survivor="etcd-2")).loss
@@ -68,7 +68,7 @@ def test_the_volume_of_a_lost_pod_is_salvaged_if_it_can_be_read():
 def test_a_quorum_does_not_displace_the_volume_of_a_lost_pod():
     cluster = survey(serving(0), serving(1), STUCK)
     refusal(diagnose(cluster, {2: AHEAD}, LOST), "split-history")
-    diagnosis = diagnose(cluster, {2: AHEAD}, LOST | Decisions(survivor="etcd-0"))
+    diagnosis = diagnose(cluster, {2: AHEAD}, LOST | Decisions(survivor="etcd-0", accept_loss=True))
     assert work_of(diagnosis).abandoned == ("etcd-2",)
     assert "1 key that only etcd-2 has" in diagnosis.loss
 

@@ -85,25 +85,44 @@ def test_a_new_quorum_does_not_displace_a_damaged_database(revision):
 
 def test_a_new_quorum_does_not_displace_a_member_whose_replacement_has_begun():
     begun = marker(replacements=(Replacement("etcd-2", "It has been removed.", "a2"),))
-    refusal(diagnose(beside_new_quorum(1, marker=begun)), "split-history")
+    assert work_of(diagnose(beside_new_quorum(1, marker=begun))).rebuild.sources == ("etcd-2",)
 
 
-@pytest.mark.parametrize(("revision", "advised"), [(1, "etcd-2"), (5, ""), (REVISION + 100, "")])
-def test_a_survivor_is_advised_only_if_the_other_side_has_no_write(revision, advised):
+def test_a_quorum_without_any_write_is_discarded_unasked():
+    rebuild = work_of(diagnose(beside_new_quorum(1))).rebuild
+    assert (rebuild.sources, rebuild.discarded) == (("etcd-2",), ("etcd-0", "etcd-1"))
+
+
+@pytest.mark.parametrize("accept_loss", [False, True])
+def test_a_quorum_without_any_write_cannot_be_chosen_over_the_data(accept_loss):
+    diagnosis = diagnose(beside_new_quorum(1), decisions=Decisions(survivor="etcd-0", accept_loss=accept_loss))
+    assert refusal(diagnosis, "survivor-not-eligible").decisions == Decisions(survivor="etcd-2")
+
+
+def test_it_can_be_chosen_over_damage_that_shows_no_write():
+    damaged = {2: volume(2, revision=0, has_writes=True, damage=("Its database is damaged.",))}
+    refusal(diagnose(beside_new_quorum(1), damaged, Decisions(survivor="etcd-0")), "split-history")
+    chosen = Decisions(survivor="etcd-0", accept_loss=True)
+    assert work_of(diagnose(beside_new_quorum(1), damaged, chosen)).replaced == ("etcd-2",)
+
+
+@pytest.mark.parametrize("revision", [5, REVISION + 100])
+def test_no_survivor_is_advised_if_each_side_has_other_writes(revision):
     diagnosis = diagnose(beside_new_quorum(revision), other_history=("etcd-2",))
-    assert refusal(diagnosis, "split-history").decisions == Decisions(survivor=advised)
+    assert not refusal(diagnosis, "split-history").decisions
 
 
 @pytest.mark.parametrize("revision", [1, 5])
 def test_choosing_the_failed_member_rebuilds_from_its_data(revision):
-    chosen = Decisions(survivor="etcd-2")
+    chosen = Decisions(survivor="etcd-2", accept_loss=revision > 1)
     rebuild = work_of(diagnose(beside_new_quorum(revision), decisions=chosen, other_history=("etcd-2",))).rebuild
     assert rebuild.sources == ("etcd-2",)
     assert rebuild.pods == PODS
 
 
 def test_choosing_the_new_quorum_names_the_loss():
-    diagnosis = diagnose(beside_new_quorum(5), decisions=Decisions(survivor="etcd-0"), other_history=("etcd-2",))
+    chosen = Decisions(survivor="etcd-0", accept_loss=True)
+    diagnosis = diagnose(beside_new_quorum(5), decisions=chosen, other_history=("etcd-2",))
     assert work_of(diagnosis).replaced == ("etcd-2",)
     assert "etcd-2" in diagnosis.loss
 

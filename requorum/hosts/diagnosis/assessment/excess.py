@@ -18,7 +18,7 @@ from requorum.common.wording import as_sentence, lines, rerun_with
 from requorum.etcd.storage.keyless import USERS, find_lacking, lacks_users
 from requorum.etcd.storage.membership import quorum_of, voter_ids_of
 from requorum.etcd.storage.wal.fork import Fork, Writes
-from requorum.etcd.survival.comparison import Comparison
+from requorum.etcd.survival.comparison import OneHistory
 from requorum.etcd.survival.decision import Terms, decide
 from requorum.etcd.survival.records import Contents, Record
 from requorum.hosts.diagnosis.assessment.capabilities import Compare
@@ -99,12 +99,13 @@ def find_excess(
     the hosts in `begun`.
     """
     facts_of = {facts.name: facts for facts in current}
-    records = [candidate.as_record(facts_of[candidate.name]) for candidate in sound]
+    records = [candidate.as_record(facts_of[candidate.name], is_eligible=True) for candidate in sound]
     for name, facts in facts_of.items():
-        if facts.api.is_healthy:
-            records.append(Record(name, facts, is_serving=True))
+        if facts.api.is_healthy:  # `selection` has settled any dispute.
+            records.append(Record(name, facts, is_serving=True, is_eligible=True, is_damaged=False, is_disputed=False))
         if has_unusable_data(facts):
-            records.append(Record(name, facts, is_eligible=False, is_damaged=True, is_loss_accepted=name in begun))
+            damaged = Record(name, facts, is_serving=False, is_eligible=False, is_damaged=True)
+            records.append(replace(damaged, is_loss_accepted=name in begun))
     comparison = _ExcessComparison(current, sound, compare)
     decision = decide(records, comparison, Terms(inventory.consent, forces=True))
     excess = []
@@ -115,7 +116,7 @@ def find_excess(
 
 
 @dataclass
-class _ExcessComparison(Comparison[HostFacts]):
+class _ExcessComparison(OneHistory[HostFacts]):
     current: Sequence[HostFacts]
     sound: Sequence[Candidate]
     compare: Compare | None

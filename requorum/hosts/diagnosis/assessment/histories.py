@@ -11,7 +11,7 @@ from requorum.etcd.alarms import CORRUPT
 from requorum.etcd.bump import MARGIN
 from requorum.etcd.storage.data_dir import DataDir
 from requorum.etcd.storage.membership import voter_ids_of
-from requorum.etcd.survival.comparison import NOT_COMPARED, Comparison, Shortfall
+from requorum.etcd.survival.comparison import NOT_COMPARED, Comparison, Link, Shortfall
 from requorum.etcd.survival.histories import find_histories
 from requorum.etcd.survival.records import Contents, History, Record
 from requorum.hosts.diagnosis.assessment.capabilities import Compare
@@ -47,7 +47,7 @@ def record_host(facts: HostFacts) -> Record[HostFacts]:
     return Record(
         facts.name,
         facts,
-        stored=Contents(revision_of(facts)),
+        stored=Contents(revision_of(facts), facts.keyless),
         last=(status.raft_term, status.raft_index) if status else last,
         is_serving=facts.api.is_healthy,
         is_running=bool(facts.processes),
@@ -77,6 +77,9 @@ class HostComparison(Comparison[HostFacts]):
     def find_conflict(self, history: Sequence[Record[HostFacts]], record: Record[HostFacts]) -> str:
         members = [member.source for member in history]
         return next(_obstacles(members, record.source, can_compare=self.can_compare), "")
+
+    def link(self, newer: Record[HostFacts], older: Record[HostFacts]) -> Link:
+        return Link.SHOWN  # `find_conflict` has every objection.
 
     def find_shortfall(self, kept: Record[HostFacts], other: Record[HostFacts]) -> Shortfall:
         if is_contained(other.source, kept.source):

@@ -3,14 +3,14 @@
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 
-from requorum.common.consent import LossKind, flags_for
+from requorum.common.consent import LossKind
 from requorum.common.decisions import Decisions
 from requorum.common.parsing.urls import THIS_MACHINE, host_of
 from requorum.common.problems import Evidence, Problem
 from requorum.common.text import align
 from requorum.common.wording import Routine, command, lines, rerun_with
 from requorum.etcd.storage.membership import quorum_of
-from requorum.etcd.survival.comparison import Shortfall
+from requorum.etcd.survival.comparison import Shortfall, has_common_address
 from requorum.etcd.survival.decision import Decision, Keeping, Terms, decide, propose_survivor, weigh
 from requorum.etcd.survival.histories import is_younger
 from requorum.etcd.survival.records import Contents, History, Record
@@ -160,13 +160,8 @@ def select_history(inventory: Inventory, reached: Sequence[HostFacts], capabilit
     selection = Selection(decision.kept, decision.others, settled, alternatives=decision.alternatives)
     if decision.recommended is None or decision.subject is None:
         return selection
-    # The flags that are offered keep a survivor that the operator has already named.
-    survivor = inventory.consent.survivor if decision.is_named else decision.subject.name
-    flags = Decisions(survivor=survivor, replace=decision.strangers)
-    if selection.losing:
-        flags |= flags_for(LossKind.OTHER_HISTORY, survivor)
-    advice = "" if discarded else _describe_recommendation(decision, decision.recommended, survivor)
-    return replace(selection, problems=(ask_for_choice(selection, flags, advice),))
+    advice = "" if discarded else _describe_recommendation(decision, decision.recommended, decision.flags.survivor)
+    return replace(selection, problems=(ask_for_choice(selection, decision.flags, advice),))
 
 
 def _list_records(
@@ -184,7 +179,8 @@ def _list_records(
         # The WAL may be on a disk that is not mounted. That disk has to be mounted rather than the database salvaged.
         if facts.db_only_revision and not facts.machine.data_hidden:
             stored = Contents(facts.db_only_revision, facts.keyless)
-            records.append(Record(facts.name, facts, stored=stored, last=(0, facts.db_only_index), is_loose=True))
+            loose = Record(facts.name, facts, is_serving=False, is_eligible=False, is_damaged=True, is_loose=True)
+            records.append(replace(loose, stored=stored, last=(0, facts.db_only_index)))
     return records
 
 
@@ -197,7 +193,7 @@ class _Rivals(HostComparison):
         last_index = 0 if survivor.is_serving or survivor.is_damaged else survivor.last[1]
         if stored_index(survivor.source) < record.last[1] <= last_index:
             return False  # The member's WAL has the entries that its database lacks.
-        return record.stored.is_ahead_of(Contents(survivor.stored.revision, survivor.source.keyless))
+        return record.stored.is_ahead_of(survivor.stored)
 
     def may_continue(self, history: History[HostFacts], loose: Record[HostFacts]) -> bool:
         database = loose.source
@@ -216,13 +212,7 @@ class _Rivals(HostComparison):
     ) -> bool:
         if other.best.source.cluster_id == kept.best.source.cluster_id:
             return False
-        kept_urls = _known_urls(kept)
-        # A forced member lists only itself, so it may be linked to the kept history only through a third one.
-        related_urls = set(kept_urls)
-        for urls in map(_known_urls, others):
-            if urls & kept_urls:
-                related_urls |= urls
-        return related_urls.isdisjoint(_known_urls(other))
+        return not has_common_address(_known_urls(other), _known_urls(kept), map(_known_urls, others))
 
 
 def _find_mixed_quorum(kept: Sequence[HostFacts], discarded: Sequence[HostFacts]) -> list[HostFacts]:

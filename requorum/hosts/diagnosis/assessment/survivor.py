@@ -18,7 +18,7 @@ from requorum.etcd.api.responses import Member
 from requorum.etcd.snapshot import LATEST
 from requorum.etcd.storage.data_dir import DataDir
 from requorum.etcd.storage.uncommitted import Tail
-from requorum.etcd.survival.comparison import Comparison
+from requorum.etcd.survival.comparison import OneHistory
 from requorum.etcd.survival.decision import Question, Terms, decide
 from requorum.etcd.survival.records import Contents, Record, Source
 from requorum.hosts.diagnosis.lineage import is_half_forced, last_committed
@@ -92,9 +92,9 @@ class Candidate:
 
     @property
     def rank(self) -> tuple[int, ...]:
-        return self.as_record(self).rank
+        return self.as_record(self, is_eligible=not self.refusal).rank
 
-    def as_record(self, source: Source) -> Record[Source]:
+    def as_record(self, source: Source, *, is_eligible: bool) -> Record[Source]:
         return Record(
             self.name,
             source,
@@ -102,6 +102,9 @@ class Candidate:
             last=self.last,
             committed=self.committed,
             keepable=self.extent,
+            is_serving=False,
+            is_eligible=is_eligible,
+            is_damaged=False,
             was_chosen=self.is_marked,
         )
 
@@ -223,12 +226,7 @@ def choose_survivor(
     `is_behind` says that damaged data has more writes, whose loss the operator has accepted.
     """
     eligible = [candidate for candidate in ranked if candidate.name in intact and not candidate.refusal]
-    records = []
-    for candidate in ranked:
-        stays_stopped = inventory.consent.keeps_stopped(candidate.name)
-        records.append(
-            replace(candidate.as_record(candidate), is_eligible=candidate in eligible, stays_stopped=stays_stopped)
-        )
+    records = [candidate.as_record(candidate, is_eligible=candidate in eligible) for candidate in ranked]
     decision = decide(records, _ByExtent(), Terms(inventory.consent, forces=True))
     chosen = decision.survivor.source if decision.survivor else ranked[0]
     if decision.subject is None:
@@ -242,14 +240,14 @@ def choose_survivor(
     elif decision.question is Question.NOT_ELIGIBLE:
         problem = _survivor_not_eligible(inventory, eligible)
     elif decision.question is Question.BEHIND:
-        rivals = [record.source for record in records if record is decision.subject or not record.stays_stopped]
+        rivals = [rival for rival in ranked if rival is subject or not inventory.consent.keeps_stopped(rival.name)]
         problem = _survivor_behind(inventory, chosen, eligible, rivals)
     else:
         problem = _ask_about_lost_host(subject, eligible)
     return Choice(_describe_refusals(ranked), problems=(problem,))
 
 
-class _ByExtent(Comparison[Candidate]):
+class _ByExtent(OneHistory[Candidate]):
     def has_later_writes(self, record: Record[Candidate], survivor: Record[Candidate]) -> bool:
         if record.source.fault and _adds_only_an_election(record.source, survivor.source):
             return False  # That entry contains no write.

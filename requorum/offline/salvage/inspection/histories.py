@@ -188,6 +188,7 @@ def record_input(inspection: Inspection) -> Record[Inspection]:
         last=inspection.last,
         committed=inspection.committed,
         has_writes=has_known_writes(inspection),
+        is_serving=False,
         is_eligible=inspection.starts == "yes",
         is_damaged=bool(inspection.damage),
         is_spare=not _is_member(inspection),

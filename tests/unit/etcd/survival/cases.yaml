@@ -2,7 +2,8 @@
 #
 # copies     The fields of each `Record`, and the short forms of `make_record`. By default, a copy is at revision 50 in term 2.
 #            `traits` are the fields that are true. Copies with different `history` labels conflict. Each letter of `keys` is a
-#            key. Without `keys`, they cannot be compared.
+#            key. Without `keys`, they cannot be compared. `unknown` are the fields that the caller does not supply.
+# unknown    The methods of `Comparison` that the caller does not implement.
 # flags, inventory, terms
 #            The operator's decisions, and the fields of `Terms`.
 # expect     Parts of the result. Unless they are given, there is no question and no salvage.
@@ -206,6 +207,13 @@ A loss needs its acceptance:
   flags: {survivor: b}
   expect: {kept: b, losing: a, question: HISTORY b}
 
+A resumed run needs only the name:
+  copies:
+    a: {history: 1, traits: is_loss_accepted}
+    b: {history: 2}
+  flags: {survivor: b}
+  expect: {kept: b, discarded: a}
+
 The inventory can choose a history:
   copies:
     a: {history: 1}
@@ -263,7 +271,7 @@ A name must not discard a copy that it does not contradict:
   conflicts: [bc]
   unlinked: [ca]
   flags: {survivor: a, accept_loss: true}
-  expect: {histories: [ab, c], question: HISTORY a}
+  expect: {histories: [ab, c], question: HISTORY b}
 
 Among several histories, a snapshot stands for its own revision:
   copies:
@@ -310,7 +318,7 @@ Nothing chooses a blank cluster:
     a: {history: 1}
     b: {history: 2, traits: is_blank}
   flags: {survivor: b, accept_loss: true}
-  expect: {kept: a, losing: ""}
+  expect: {kept: a, losing: "", question: NOT_ELIGIBLE a, advised: --survivor a}
 
 Members that differ do not stand for a stopped survivor:
   copies:
@@ -413,6 +421,27 @@ Damaged data is advised if it also loses the fewest keys:
     a: {history: 1, keys: x}
     b: {history: 2, keys: wz, revision: 60, traits: is_damaged}
   expect: {question: HISTORY b}
+
+A mere doubt about damaged data does not outweigh a quorum:
+  copies:
+    a: {history: 1, keys: x, traits: is_serving}
+    b: {history: 2, keys: x, traits: is_damaged}
+  doubted: [b]
+  expect: {kept: a, question: HISTORY a, advised: --survivor a --accept-loss}
+
+A write in its WAL does:
+  copies:
+    a: {history: 1, keys: x, traits: is_serving}
+    b: {history: 2, keys: x, index: 70, committed: 70, traits: is_damaged}
+  doubted: [b]
+  expect: {kept: b, question: HISTORY b, advised: --survivor b}
+
+So does a change of users:
+  copies:
+    a: {history: 1, keys: x, traits: is_serving}
+    b: {history: 2, keys: x, users: 2, traits: is_damaged}
+  doubted: [b]
+  expect: {kept: b, question: HISTORY b}
 
 One of two damaged histories is advised:
   copies:
@@ -681,22 +710,27 @@ A resumed run does not ask again:
     b: {revision: 60, traits: is_loss_accepted}
   expect: {later: b, undecided: ""}
 
-Naming the quorum can be enough:
+Naming the quorum is not enough:
   copies:
     a: {traits: is_serving}
     b: {revision: 60}
   flags: {survivor: a}
-  terms: {is_name_enough: true}
+  expect: {question: LATER_WRITES b, advised: --survivor a --accept-loss}
+
+Together with the flag, it gives them up:
+  copies:
+    a: {traits: is_serving}
+    b: {revision: 60}
+  flags: {survivor: a, accept_loss: true}
   expect: {later: b, undecided: ""}
 
-Naming a third member is not:
+Naming a third member does not:
   copies:
     a: {traits: is_serving}
     b: {revision: 60}
     c: {}
-  flags: {survivor: c}
-  terms: {is_name_enough: true}
-  expect: {question: LATER_WRITES b}
+  flags: {survivor: c, accept_loss: true}
+  expect: {question: LATER_WRITES b, advised: --survivor b}
 
 Naming that member salvages its writes, despite the flag:
   copies:
@@ -705,10 +739,17 @@ Naming that member salvages its writes, despite the flag:
   flags: {survivor: b, accept_loss: true}
   expect: {rescued: b, undecided: b, salvage: true}
 
-Without a quorum, they are salvaged unasked:
+Without a quorum, damaged data has to be asked for too:
   copies:
     a: {}
     b: {revision: 60, traits: is_damaged}
+  expect: {survivor: a, question: LATER_WRITES b, advised: --survivor b}
+
+That of a machine which stays stopped is salvaged unasked:
+  copies:
+    a: {}
+    b: {revision: 60, traits: is_damaged}
+  flags: {lost: [b]}
   expect: {survivor: a, salvage: true}
 
 Their loss can be accepted instead:
@@ -741,6 +782,85 @@ A start does not follow the name:
     b: {}
   flags: {survivor: a}
   expect: {survivor: b}
+
+A survivor without data is refused:
+  copies:
+    a: {}
+    b: {has_writes: false}
+  flags: {survivor: b, accept_loss: true}
+  expect: {kept: a, question: NOT_ELIGIBLE a, advised: --survivor a}
+
+Beside a quorum, that name does no harm:
+  copies:
+    a: {traits: is_serving}
+    b: {has_writes: false}
+  flags: {survivor: b}
+  expect: {survivor: a}
+
+# What the caller does not know
+
+Copies that are not compared are separate histories:
+  copies: {a: {}, b: {}}
+  unknown: [find_conflict, find_shortfall]
+  expect: {histories: [a, b], losing: b, question: HISTORY a}
+
+So are copies that nothing links:
+  copies: {a: {}, b: {}}
+  unknown: [link]
+  expect: {histories: [a, b], question: HISTORY a}
+
+Any copy may have later writes:
+  copies: {a: {traits: is_serving}, b: {}}
+  unknown: [has_later_writes]
+  expect: {question: LATER_WRITES b}
+
+No loss is advised for a history that may have been bootstrapped:
+  copies: {a: {history: 1}, b: {history: 2, revision: 90}}
+  unknown: [has_bootstrapped_since]
+  expect: {question: HISTORY b, advised: ""}
+
+A key does not choose such a history:
+  copies: {a: {history: 1}, b: {history: 2}}
+  unknown: [has_bootstrapped_since]
+  inventory: {survivor: a, accept_loss: true}
+  expect: {question: HISTORY a}
+
+Nor does it choose what may be a copy:
+  copies: {a: {history: 1, unknown: owner}, b: {history: 2}}
+  inventory: {survivor: a, accept_loss: true}
+  expect: {question: HISTORY a}
+
+The other history may serve elsewhere:
+  copies: {a: {history: 1, keys: xy}, b: {history: 2, keys: x}}
+  unknown: [may_serve_elsewhere]
+  expect: {question: HISTORY a, advised: --survivor a}
+
+It may have been restored:
+  copies: {a: {history: 1, keys: xy}, b: {history: 2, keys: x, unknown: is_restored}}
+  expect: {question: HISTORY a}
+
+It may have been chosen:
+  copies: {a: {history: 1, keys: xy}, b: {history: 2, keys: x, unknown: was_chosen}}
+  expect: {question: HISTORY a}
+
+The kept history may be unwanted:
+  copies: {a: {history: 1, keys: xy, unknown: is_unwanted}, b: {history: 2, keys: x}}
+  expect: {question: HISTORY a}
+
+It may be disputed:
+  copies: {a: {history: 1, keys: xy, unknown: is_disputed}, b: {history: 2, keys: x}}
+  expect: {question: HISTORY a}
+
+Its quorum may be borrowed:
+  copies: {a: {history: 1, traits: is_serving}, b: {history: 2, traits: is_serving is_blank}}
+  unknown: [is_quorum_borrowed]
+  expect: {question: HISTORY a}
+
+The other history may be an unrelated cluster that runs:
+  copies: {a: {history: 1}, b: {history: 2, unknown: is_running}}
+  unknown: [is_unrelated]
+  flags: {survivor: a, accept_loss: true}
+  expect: {strangers: b, question: HISTORY a, advised: --survivor a --accept-loss --replace b}
 
 # A forced start
 
@@ -822,21 +942,23 @@ One without all of it does not:
 
 The only data is on a machine that stays stopped:
   copies:
-    a: {is_eligible: false, traits: stays_stopped}
+    a: {is_eligible: false}
+  flags: {lost: [a]}
   terms: {forces: true}
   expect: {question: ONLY_STOPPED a}
 
 The writes of a machine that stays stopped count:
   copies:
     a: {revision: 40}
-    b: {is_eligible: false, traits: stays_stopped}
+    b: {is_eligible: false}
+  flags: {lost: [b]}
   terms: {forces: true}
   expect: {question: STOPPED_AHEAD b}
 
 The flag gives up the writes of that machine:
   copies:
     a: {revision: 40}
-    b: {is_eligible: false, traits: stays_stopped}
-  flags: {accept_loss: true}
+    b: {is_eligible: false}
+  flags: {lost: [b], accept_loss: true}
   terms: {forces: true}
   expect: {survivor: a, later: b}

@@ -1,6 +1,7 @@
 """Run the cases in cases.yaml, whose first lines explain its terms."""
 
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 
 import pytest
@@ -14,6 +15,17 @@ from requorum.etcd.survival.decision import Decision, Terms, decide
 from requorum.etcd.survival.records import Contents, Record
 
 CASES = yaml.safe_load(Path(__file__).with_name("cases.yaml").read_bytes())
+ORDINARY = {
+    "is_serving": False,
+    "is_running": False,
+    "is_damaged": False,
+    "is_disputed": False,
+    "is_restored": False,
+    "is_unwanted": False,
+    "was_chosen": False,
+    "owner": "",
+}
+"""The intact data of a stopped member, of which everything is known."""
 
 
 class Evidence(Comparison):
@@ -21,6 +33,8 @@ class Evidence(Comparison):
 
     def __init__(self, case):
         self.case = case
+        for method in case.get("unknown", ()):
+            setattr(self, method, partial(getattr(Comparison, method), self))
 
     def states(self, topic, *records):
         return "".join(record.name for record in records) in self.case.get(topic, ())
@@ -40,12 +54,16 @@ class Evidence(Comparison):
     def is_base(self, record):
         return not self.states("no_base", record)
 
+    def has_later_writes(self, record, survivor):
+        return survivor.lacks(record)
+
     def find_shortfall(self, kept, other):
         if None in (kept.source["keys"], other.source["keys"]):
             return NOT_COMPARED
         kept_keys = set(kept.source["keys"])
         other_keys = set(other.source["keys"])
-        return Shortfall(len(other_keys - kept_keys), has_common_key=bool(kept_keys & other_keys))
+        doubt = "Its files are damaged." if self.states("doubted", other) else ""
+        return Shortfall(len(other_keys - kept_keys), doubt=doubt, has_common_key=bool(kept_keys & other_keys))
 
     def has_bootstrapped_since(self, record, original):
         return self.states("bootstrapped_since", record, original)
@@ -64,12 +82,25 @@ class Evidence(Comparison):
 
 
 def make_record(
-    name, *, revision=50, unapplied=0, term=2, index=0, users=1, history=None, keys=None, traits="", **fields
+    name,
+    *,
+    revision=50,
+    unapplied=0,
+    term=2,
+    index=0,
+    users=1,
+    history=None,
+    keys=None,
+    traits="",
+    unknown="",
+    **fields,
 ):
     keyless = replace(UNWRITTEN, auth=replace(UNWRITTEN.auth, revision=users))
     last = (term, index or revision + unapplied + 10)
-    fields |= dict.fromkeys(traits.split(), True)
+    fields = ORDINARY | fields | dict.fromkeys(traits.split(), True)
     fields.setdefault("is_eligible", not fields.get("is_damaged"))
+    for field in unknown.split():
+        del fields[field]
     stored = Contents(revision, keyless)
     reach = Contents(revision + unapplied, keyless)
     return Record(
@@ -92,6 +123,7 @@ def summarize(decision: Decision):
         "later": names(*decision.later),
         "undecided": names(*decision.undecided),
         "rescued": names(decision.rescued),
+        "advised": str(decision.flags),
         "salvage": decision.needs_salvage,
         "question": f"{decision.question.name} {names(decision.subject)}".strip() if decision.question else "",
     }
