@@ -5,6 +5,7 @@ import random
 import pytest
 
 from lab import Lab
+from lab.inventory import set_bump_revision
 from requorum.hosts.survey.damage import SMALL_BYTES
 from tests.rehearsal.conftest import Labs
 from tests.rehearsal.helpers.restores import KEYS, assert_succeeded, keys_of, put
@@ -34,18 +35,19 @@ def assert_asks_for_rescue(stopped: Done) -> None:
     assert "--rescue --accept-loss" in stopped.flat
 
 
-@pytest.mark.parametrize(("past", "members"), [(True, 3), (False, 1)], ids=["sends-database", "sends-wal"])
+@pytest.mark.parametrize(("bumps", "members"), [(True, 3), (False, 1)], ids=["sends-database", "sends-wal"])
 def test_the_recovery_is_unfinished_until_the_printed_rescue_has_the_true_value(
-    labs: Labs, past: bool, members: int
+    labs: Labs, bumps: bool, members: int
 ) -> None:
-    """A new cluster's leader sends its whole WAL. The first joiner then differs from it, and is removed again."""
-    lab = labs(past=past)
+    """Without a bump, a new cluster's leader sends its whole WAL. The first joiner then differs, and is removed again."""
+    lab = labs()
+    set_bump_revision(lab.inventory_path, bumps)
     lose_quorum_with_wrong_value(lab)
 
-    assert_asks_for_rescue(run(lab, is_watched=False))
+    assert_asks_for_rescue(run(lab))
     assert len(lab.etcdctl("etcd-0", "member list").stdout.splitlines()) == members
-    assert_asks_for_rescue(run(lab, is_watched=False))
+    assert_asks_for_rescue(run(lab))
 
-    assert_succeeded(run(lab, "--rescue", "--accept-loss", is_watched=False), "3 of 3 members")
+    assert_succeeded(run(lab, "--rescue", "--accept-loss"), "3 of 3 members")
     for host in lab.hosts:
         assert keys_of(lab, host)[KEY].value == VALUE.encode()
