@@ -138,7 +138,7 @@ def test_finish_fetches(cluster: Cluster) -> None:
 
 
 @step(78.7, "Finish inspecting the survivor's data", on=unchecked_survivor, when=FROM_SURVIVOR, needs_login=False)
-def test_finish_inspection(cluster: Cluster) -> None:
+def test_finish_inspection(host: Host, cluster: Cluster) -> None:
     """If the data is damaged, the markers stay, and the recovery is unfinished until a rescue has rebuilt the cluster.
 
     Data that cannot be inspected, for lack of room or because a transfer fails, is left to the operator as a task.
