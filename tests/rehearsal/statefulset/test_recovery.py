@@ -39,4 +39,5 @@ def test_a_replacement_and_a_rebuild(deploy, tmp_path):
     assert "verdict lost" in output
     assert "data loss Writes after about" in output
     assert "A backup shows that etcd-0 has every earlier write." in output
+    assert "to do Restart each client that does not list its keys again" in output
     user.assert_recovered()
