@@ -26,5 +26,6 @@ def find_obsolete_tasks(report: Report, bump: int) -> set[str]:
             else:
                 still_open.add(task.text)
         if bump or run.bump:
-            ruled_out.add("reused-revisions")  # For the runs before this one: a bump ends every watch, and has its own task.
+            # For the runs before this one: a bump ends every watch, and has its own task.
+            ruled_out.add("reused-revisions")
     return obsolete - still_open
