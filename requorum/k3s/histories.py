@@ -194,10 +194,10 @@ def _ask_for_history(
     choices = of_spare or of_originals or offered
     if decision.flags and decision.flags not in choices:  # The operator has named a survivor all the same.
         choices = [decision.flags]
-    # A screen ends with the last command, which is therefore that of the history to prefer.
-    preferred = [flags for flags, history in zip(offered, decision.histories, strict=True) if history is decision.kept]
+    # Unless one is recommended, a screen ends with the last command. That is the one with the most data.
+    revisions = {flags: side[0].inspection.highest_revision for flags, side in zip(offered, sides, strict=True)}
     remedy = [OTHER_WRITES_MISSING]
-    for flags in sorted(choices, key=lambda flags: flags in preferred):
+    for flags in sorted(choices, key=lambda flags: revisions.get(flags, 0)):
         remedy += [f"To keep the data of {flags.survivor}, run:", plan_command(flags)]
     bootstrapped = "It has started without data, and has bootstrapped a second cluster."
     problems = [Problem("other-cluster-bootstrapped", name, bootstrapped) for name in founders if name]

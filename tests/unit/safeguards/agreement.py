@@ -11,6 +11,7 @@ from requorum.common.decisions import UNDECIDED, Decisions
 from requorum.common.problems import Problem
 from requorum.common.request import Request
 from requorum.run.advice import split_advice
+from requorum.run.causes import PRECAUTIONS
 from tests.unit.safeguards.deployments import FAKES
 from tests.unit.safeguards.hazards import (
     BEHIND,
@@ -112,7 +113,7 @@ def ask(deployment: str, situation: Situation, directory: Path) -> Answer:
     for problem in result.problems:
         if problem.code in ("replay-would-lose-data", "data-damaged"):
             about_damage = True
-        else:
+        elif problem.code not in PRECAUTIONS:
             flags |= problem.decisions or _read_last_command(problem)
     given = situation.flags
     assert given | flags | result.advised != given, f"{deployment} names no way forward: {result.errors}"
