@@ -8,7 +8,7 @@ The last stage removes the settings that only a join needs.
 import posixpath
 import re
 import shlex
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 
 from requorum.common import invocation
@@ -23,7 +23,7 @@ from requorum.inventory import Inventory
 from requorum.k3s.facts import ASIDE_PREFIX, RESET_DONE, Server, Survey, name_node
 from requorum.k3s.settings import FORMER_FLAG, QUOTA
 from requorum.k3s.work import Salvage, Work
-from requorum.remote.endpoint import resolve
+from requorum.remote.ssh_commands import ssh_options
 from requorum.remote.sudo import uses_sudo
 
 _MOVED = ("db/etcd", "db/state.db", "db/state.db-wal", "db/state.db-shm", "tls", "cred")
@@ -426,27 +426,12 @@ class Instructions:
         source = path if path.startswith("/") else f"./{path}"
         if self.inventory.host(name).is_local:
             return shlex.join(["cp", "-p", source, target])
-        return shlex.join(["scp", "-p", *self._ssh_options(name), source, f"{name}:{target}"])
+        return shlex.join(["scp", "-p", *ssh_options(self.inventory.host(name)), source, f"{name}:{target}"])
 
     def _ssh(self, name: str, words: Sequence[str]) -> str:
         host = self.inventory.host(name)
         remote = shlex.join(["sudo", *words] if uses_sudo(host) else words)
-        return remote if host.is_local else shlex.join(["ssh", *self._ssh_options(name), name, remote])
-
-    def _ssh_options(self, name: str) -> Iterator[str]:
-        """Yield the options that lead ssh and scp to a host in the way that the inventory does."""
-        host = self.inventory.host(name)
-        options = {
-            "HostName": host.address if host.address != name else None,
-            "User": resolve(host).user,
-            "Port": host.ssh.port,
-            "IdentityFile": host.ssh.identity_file,
-            "UserKnownHostsFile": host.ssh.known_hosts,
-            "ProxyJump": host.ssh.jump_host,
-        }
-        for option, value in options.items():
-            if value:
-                yield f'-o{option}="{value}"' if " " in str(value) else f"-o{option}={value}"
+        return remote if host.is_local else shlex.join(["ssh", *ssh_options(host), name, remote])
 
 
 def _define_reset(server: Server, upload: str, log: str) -> list[str]:

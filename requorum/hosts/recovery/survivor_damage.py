@@ -150,8 +150,8 @@ class SurvivorInspection:
             room = measure_locally(directory)
         needed = backup.size + RESERVE
         if not room.has_space_for(needed):
-            found = f"It needs {size(needed)} in {directory.parent}."
-            raise LocalDiskFullError(CONTROL_NODE_LABEL, expected="room for the data", found=found, advice="")
+            shortage = f"It needs {size(needed)} in {directory.parent}."
+            raise LocalDiskFullError(CONTROL_NODE_LABEL, expected="room for the data", found=shortage, advice="")
 
     def _advise_inspection(self, backup: _Backup) -> str:
         archive = f"etcd-data-{self._run.recovery}.tar.gz"
