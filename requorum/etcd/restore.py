@@ -37,6 +37,8 @@ class Restore:
     """Set if the snapshot was made from a base and a WAL. A resumed run takes it from the hosts."""
     edits_database: bool | None = None
     """The bump is written into the restored database, instead of being left to `snapshot restore`."""
+    first_index: int | None = field(default=None, compare=False)
+    """The Raft index after which the new log begins, if clients may have tokens of the old one. See `run.raft_index`."""
     forced_up_to: int | None = field(default=None, compare=False)
     """Set if it only bumps the revision after a forced start. See `DatabaseBump.forced_up_to`."""
 

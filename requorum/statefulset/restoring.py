@@ -7,12 +7,14 @@ from itertools import combinations
 
 from requorum.common.problems import Problem
 from requorum.etcd.api.responses import Hash
+from requorum.etcd.bump import revision_by_clock
 from requorum.etcd.identity import initial_cluster_id, initial_member_id
 from requorum.etcd.restore import can_bump_on_restore
 from requorum.offline.backups.snapshot_file import SnapshotError, read_users
 from requorum.offline.salvage.compaction import compact_snapshot
 from requorum.plugin.steps.step import note
 from requorum.remote import temp_directory
+from requorum.run.raft_index import choose_index
 from requorum.run.unknown import MissingFactError
 from requorum.statefulset.access.etcdctl import Etcdctl, EtcdctlError
 from requorum.statefulset.access.shell import PodShell
@@ -77,6 +79,9 @@ class StoppedVolumes:
         peers = [run.survey.replicas[name].settings.peer_urls for name in run.rebuild.pods]
         cluster_id = initial_cluster_id(initial_member_id(urls, run.rebuild.token) for urls in peers)
         restored = describe_restored(snapshot, 0 if bumps_file else bump, cluster_id)
+        if users is not None or self._forecast.had_auth:
+            revision = max(restored.revision, revision_by_clock(run.agreed_time))
+            restored = replace(restored, first_index=choose_index(revision, snapshot.consistent_index))
         return replace(restored, bump=bump, is_bumped_in_file=bumps_file, salvaged_up_to=salvaged_up_to)
 
     @cached_property

@@ -4,6 +4,7 @@ from pathlib import Path
 
 from requorum.etcd.bump import DatabaseBump
 from requorum.etcd.storage.backend import read_image
+from requorum.etcd.storage.wal.log import LogReader
 from requorum.hosts.procedures.bump import changes as bump
 from tests.real_etcd.members import BUMP, FakeRemote
 from tests.real_etcd.tail_cluster import Member
@@ -23,7 +24,9 @@ def stop_and_stage(member: Member, force: bump.Force | None = None) -> Path:
     original = (snap / "db").read_bytes()
     paths = map(str, (snap, wal, staging, member.folder / "scratch"))
     record, report = DatabaseBump(0, 0, BUMP), str(member.folder / "report")
-    change = bump.StageBump("etcd-0", *paths, record, member.name, (), member.etcd.version, force=force, report=report)
+    log, _ = LogReader(None).read([(path.name, path.read_bytes()) for path in wal.glob("*.wal")])
+    version = member.etcd.version
+    change = bump.StageBump("etcd-0", *paths, record, member.name, (), version, force=force, report=report, log=log)
     assert change.do(FakeHost(member))
     assert (snap / "db").read_bytes() == original
     return staging.with_suffix(".staged")

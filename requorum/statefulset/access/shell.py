@@ -136,6 +136,11 @@ class PodShell:
             exchange.write(stdin)
             return list(exchange.lines())
 
+    def read_output(self, code: str) -> str:
+        """Run shell code, and return its output. Unlike those of `run`, its lines may have any length."""
+        with self.exchange(code, ()) as exchange:
+            return as_text(exchange.read_rest())
+
     def attempt(self, command: str, seconds: float, *, is_repeatable: bool = False) -> Result:
         """Run a step's command without input, and return its result whatever the exit code.
 

@@ -11,9 +11,11 @@ from typing import Literal
 
 from requorum.common.files import sha256_of
 from requorum.etcd.bump import restore_flags
+from requorum.etcd.storage.errors import DataError
 from requorum.offline.backups.snapshot_file import SnapshotError
 from requorum.offline.salvage.output import OutputError
 from requorum.run.change import ChangeFailedError
+from requorum.run.raft_index import StagedData, raise_index
 from requorum.statefulset.access.session import Session
 from requorum.statefulset.access.shell import PodShell
 from requorum.statefulset.access.transfer import restore_snapshot, writing_locally
@@ -149,3 +151,10 @@ class StageSnapshot(Transfer):
         shell.run("files.sh", "clear", *self.directories.arguments)
         bump = 0 if rebuild.restored.is_bumped_in_file else rebuild.restored.bump
         restore_snapshot(shell, self.snapshot, [*self._flags, *restore_flags(bump)])
+        if rebuild.restored.first_index:
+            snap_dir = f"{self.directories.new_data}/member/snap"
+            staged = StagedData(snap_dir, self.directories.new_wal, shell.read_output)
+            try:
+                raise_index(staged, rebuild.restored.first_index)
+            except DataError as error:
+                raise ChangeFailedError(f"The restored data cannot be edited: {error}.") from None

@@ -41,6 +41,8 @@ class Restored:
     bump: int
     is_bumped_in_file: bool = False
     """The snapshot already has the bump, because `snapshot restore` could not have made it."""
+    first_index: int = 0
+    """See `Restore.first_index`."""
     salvaged_up_to: int = 0
     """See `Lineage.salvaged_up_to`."""
 

@@ -11,7 +11,7 @@ from lab import Lab, wait
 from lab.parallel import in_parallel
 from tests.rehearsal.conftest import Labs
 from tests.rehearsal.helpers.hazards import edited, empty, firewall, stop
-from tests.rehearsal.helpers.logins import BY_PASSWORD, EXPORTED, ROOT, enable_auth
+from tests.rehearsal.helpers.logins import BY_PASSWORD, EXPORTED, PASSWORD, ROOT, enable_auth, with_auth
 from tests.rehearsal.helpers.meetings import remove_firewall
 from tests.rehearsal.helpers.patroni_clusters import LEADER_KEY, PACKAGES, PATRONICTL, Patroni
 from tests.rehearsal.helpers.restores import kill_after
@@ -82,6 +82,40 @@ def assert_recovers(patroni: Patroni, verdict: str, *arguments: str, inventory: 
     assert (patroni.leader(), patroni.overlaps(), patroni.lost_rows(primary)) == (primary, [], 0)
     assert patroni.sql(primary, "select id from written where id = 0") == ["0"]
     return done
+
+
+@pytest.mark.parametrize("outage", ["restore", "salvage", "lagging survivor"])
+def test_patroni_logs_in_again_by_itself(
+    lab: Lab, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, outage: str
+) -> None:
+    """Its token has a Raft index that the recovered cluster would not reach for a long time."""
+    enable_auth(lab)
+    monkeypatch.setenv("ETCD_ROOT_PASSWORD", PASSWORD)
+    inventory = with_auth(lab, tmp_path, BY_PASSWORD)
+    patroni = Patroni(lab, login={"username": "root", "password": PASSWORD})
+    patroni.bootstrap("etcd-0")
+    arguments = ["--restore", save_snapshot(lab, tmp_path, "--user", ROOT)] if outage == "restore" else []
+    if outage == "lagging survivor":
+        stop(lab, ["etcd-0"])
+    # Listing the alarms adds an entry, and needs no slow login.
+    lab.run("etcd-1", "for _ in $(seq 600); do etcdctl alarm list || exit; done")
+    patroni.systemctl("restart", "etcd-1")  # It logs in now.
+    patroni.systemctl("restart", "etcd-2")
+    patroni.wait_complete()
+    show_pid = "systemctl show patroni -p MainPID"
+    processes = [lab.run(node, show_pid).stdout for node in patroni.nodes]
+
+    if outage == "salvage":
+        stop(lab, lab.hosts)
+        for node in patroni.nodes:
+            lab.run(node, f"head -c 65536 /dev/urandom > {lab.record.spec.data_dir_of(lab.host(node))}/member/snap/db")
+    lose_data(patroni, {"restore": patroni.nodes, "salvage": [], "lagging survivor": LOST}[outage])
+    done = run(lab, *arguments, inventory=inventory)
+    assert done.exit == 0, done.output
+
+    patroni.wait_complete(within=60)
+    change_setting(patroni, patroni.nodes)
+    assert [lab.run(node, show_pid).stdout for node in patroni.nodes] == processes
 
 
 def test_lagging_survivor_with_an_approved_plan(patroni: Patroni) -> None:

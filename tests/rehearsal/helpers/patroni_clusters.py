@@ -1,6 +1,7 @@
 """Run Debian's Patroni and PostgreSQL on a lab's hosts, each with a client that keeps trying to commit rows there."""
 
-from dataclasses import dataclass
+from collections.abc import Mapping
+from dataclasses import dataclass, field
 from itertools import combinations, groupby
 
 import yaml
@@ -42,14 +43,16 @@ systemd-run --unit=source --uid=postgres $programs/postgres -D $PWD/source -p {_
 """
 
 
-def _settings(lab: Lab, host: Host, programs: str, store: str, dynamic: dict[str, object]) -> str:
+def _settings(
+    lab: Lab, host: Host, programs: str, store: str, login: Mapping[str, str], dynamic: dict[str, object]
+) -> str:
     rules = ["local all all trust", "host all all samenet trust", "host replication all samenet trust"]
     postgresql = {"use_pg_rewind": True, "pg_hba": rules, "parameters": {"shared_buffers": "16MB"}}
     settings = {
         "scope": "orders",
         "name": host.short,
         "restapi": {"listen": f"{host.address}:8008", "connect_address": f"{host.address}:8008"},
-        store: {"hosts": [f"{one.address}:2379" for one in lab.hosts]},
+        store: {"hosts": [f"{one.address}:2379" for one in lab.hosts], **login},
         "bootstrap": {
             "dcs": {"ttl": 20, "loop_wait": 2, "retry_timeout": 6, "postgresql": postgresql, **dynamic},
             "initdb": ["no-sync"],
@@ -74,6 +77,8 @@ class Patroni:
     lab: Lab
     store: str = "etcd3"
     """The section of Patroni's settings. `etcd` is the v2 API."""
+    login: Mapping[str, str] = field(default_factory=dict)
+    """Patroni's `username` and `password` for etcd."""
 
     @property
     def nodes(self) -> list[str]:
@@ -83,7 +88,7 @@ class Patroni:
     def _start_first(self, leader: str, **dynamic: object) -> None:
         def configure(host: Host) -> None:
             programs = self.lab.run(host, "systemctl stop 'postgresql*' && echo /usr/lib/postgresql/*/bin").stdout
-            settings = _settings(self.lab, host, programs.strip(), self.store, dynamic)
+            settings = _settings(self.lab, host, programs.strip(), self.store, self.login, dynamic)
             put(self.lab, host.short, "/etc/patroni/config.yml", settings)
             put(self.lab, host.short, "/opt/client.py", _CLIENT)
             self.lab.run(host, "systemd-run --unit=client --uid=postgres python3 /opt/client.py")
@@ -129,7 +134,9 @@ class Patroni:
         """Return the node that the leader key names, as the first member has it."""
         if self.store == "etcd":
             return self.lab.run(self.nodes[0], f"ETCDCTL_API=2 etcdctl get {LEADER_KEY}", check=False).stdout.strip()
-        return self.lab.etcdctl(self.nodes[0], f"get {LEADER_KEY} --print-value-only --consistency=s").stdout.strip()
+        user = ["--user", "{username}:{password}".format_map(self.login)] if self.login else []
+        read = ["get", LEADER_KEY, "--print-value-only", "--consistency=s"]
+        return self.lab.etcdctl(self.nodes[0], *user, *read).stdout.strip()
 
     def value(self, name: str) -> str:
         """Return one of the cluster's v3 keys, as the last member has it."""

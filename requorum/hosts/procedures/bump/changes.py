@@ -4,11 +4,12 @@ Invariant: the member's own files are only read. The copy counts as staged only 
 
 At its start, etcd raises its revision to that of the last compaction. So it is enough to write the two values in which
 the database records that compaction. The WAL's writes must be applied first, or they would get other revisions than
-their clients were told. See docs/design/revision-bump.md.
+their clients were told. With authentication, the Raft index is raised too. See docs/design/revision-bump.md.
 """
 
 import base64
 import re
+from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from typing import ClassVar, cast
 
@@ -18,6 +19,7 @@ from requorum.etcd.bump import DatabaseBump
 from requorum.etcd.storage.backend import Db, read_db
 from requorum.etcd.storage.detach import plan_compaction
 from requorum.etcd.storage.errors import DataError
+from requorum.etcd.storage.wal.log import Log
 from requorum.hosts.changes import sandbox
 from requorum.hosts.changes.base import ScriptChange, quote
 from requorum.hosts.changes.service import api_from_data
@@ -32,6 +34,7 @@ from requorum.remote.probes.database import read_database
 from requorum.remote.recording import filtered, recorded_errors
 from requorum.remote.watch import with_watch
 from requorum.run.change import Shell, describe_failure
+lazy from requorum.run.raft_index import OutdatedSnapshotError, StagedData, choose_index, raise_index
 
 _RAFT_SNAPSHOT = re.compile(r"^[0-9a-f]{16}-([0-9a-f]{16})\.snap$", re.MULTILINE)
 """Matches the file name of a Raft snapshot, and captures its index."""
@@ -41,6 +44,7 @@ _WRITE_TEST_KEY = f"! request put {_TEST_KEY} x || request del {_TEST_KEY}"
 """Comes before any client's write. If etcd refuses the key, the later comparison only takes longer."""
 
 _FORCE = "--force-new-cluster"
+_AWAIT_SNAPSHOT = "await_raft_snapshot"
 
 _COPY_TITLE = "copy the data to the staging directory"
 
@@ -83,6 +87,8 @@ class StageBump(ScriptChange):
     """None if the data has been forced already."""
     report: str = ""
     """The file that receives the `ForcedCopy`. An earlier one describes another copy, so it is removed even without `force`."""
+    log: Log | None = field(default=None, repr=False, compare=False)
+    """The member's WAL. Without it, the Raft index is not raised."""
     test_keys: set[str] = field(default_factory=set, repr=False, compare=False)
     """Receives the test key if the copy gets one, which depends on the size of the copied database."""
     takes_host_lock: ClassVar[bool] = True
@@ -143,10 +149,14 @@ class StageBump(ScriptChange):
         try:
             db = self._read_copy(shell)
             base = revision_of_backup(shell, force) or db.revision
-            # Unless the WAL has writes to apply first, one start of the sandbox is enough.
-            if force and (force.has_unapplied_writes or base != db.revision):
-                db = self._apply_wal(shell, db, call("describe_writes", base, force.hashes), flags)
+            has_tokens = self.log is not None and (db.auth_enabled or bool(force and force.needs_login))
+            # Unless the WAL has to be applied first, one start of the sandbox is enough.
+            if force and (has_tokens or force.has_unapplied_writes or base != db.revision):
+                query = call("describe_writes", base, force.hashes)
+                db = self._apply_wal(shell, db, f"{query} && {_AWAIT_SNAPSHOT}" if has_tokens else query, flags)
                 flags = _take_snapshot()
+            if self.log and has_tokens:
+                db = self._raise_index(shell, db, self.log, max(db.revision, record.revision) + record.bump)
             revision = max(db.revision, record.revision) + record.bump
             edit = self._plan_edit(shell, revision)
         except DataError as error:
@@ -164,6 +174,29 @@ class StageBump(ScriptChange):
         ]
         self._run(shell, "write the new revision into the copy, and try it in a sandbox", "\n".join(parts))
         return base
+
+    def _raise_index(self, shell: Shell, db: Db, log: Log, revision: int) -> Db:
+        """Let the copy's log continue above the index in any client's token, and read the copy again. Raises DataError."""
+
+        def run(script: str) -> str:
+            turn = define_staging(self.staging) + "take_staging_turn\n"
+            titled = f"#: raise the Raft index in the copy\n{turn}{script}"
+            result = shell.run(titled, seconds=self.seconds, change=self.takes_host_lock)
+            if result.exit != 0:
+                raise sandbox.failure(describe_failure(result))
+            return result.stdout
+
+        member = f"{self._path(Stage.PARTIAL)}/member"
+        copy = StagedData(f"{member}/snap", f"{member}/wal", run)
+        index = choose_index(revision, log.last_index)
+        committed = self.force.commit if self.force else log.last_index
+        if self.force:  # The forced start has saved a Raft snapshot, which as a rule includes its removals.
+            with suppress(OutdatedSnapshotError):
+                raise_index(copy, index, known_end=log.end, committed=committed)
+                return db
+        self._run(shell, "save a Raft snapshot of the copy", self._query_copy(db, _AWAIT_SNAPSHOT, _take_snapshot()))
+        raise_index(copy, index, known_end=log.end, committed=committed)
+        return self._read_copy(shell)  # A lease may have expired meanwhile.
 
     def _finish(self) -> str:
         """Return shell code that saves the report of a forced copy, and marks the copy as staged."""

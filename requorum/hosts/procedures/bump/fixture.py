@@ -43,7 +43,9 @@ class BumpCheck:
 
     def stage_copy(self) -> list[Change]:
         """Return the changes that bump a copy of the stopped survivor's data."""
-        return stage(self._facts, self._cluster.recovery, self.record, report=forced_copy_path(self._cluster))
+        cluster = self._cluster
+        log = cluster.survivor.data.log if cluster.run.changes else None
+        return stage(self._facts, cluster.recovery, self.record, report=forced_copy_path(cluster), log=log)
 
     def begin_forced_copy(self) -> bool:
         """Begin the work of `stage_forced_copy` in the background if that is worthwhile, and return whether it is."""
@@ -80,7 +82,7 @@ class BumpCheck:
             hashes=facts.supports_hash and database_bytes(facts) > SMALL_BYTES,
             commit=commit,
         )
-        return stage_database(facts, cluster.recovery, self.record, force, forced_copy_path(cluster))
+        return stage_database(facts, cluster.recovery, self.record, force, forced_copy_path(cluster), data.log)
 
     def check_nothing_lost(self) -> list[Problem]:
         """Return a problem if the stopped survivor has anything that the bump would lose, or apply at another revision."""

@@ -2,6 +2,7 @@
 
 from requorum.etcd.bump import DatabaseBump
 from requorum.etcd.restore import Restore
+from requorum.etcd.storage.wal.log import Log
 from requorum.hosts.diagnosis.preflight.capacity import database_bytes, seconds_to_load
 from requorum.hosts.facts.bump import Purpose, aside_id, bump_stage, is_swapping, staged_purpose, staging_id
 from requorum.hosts.facts.host import HostFacts
@@ -18,17 +19,22 @@ _SANDBOX = "/var/lib/requorum/bump-sandbox"
 
 
 def stage(
-    facts: HostFacts, recovery: str, bump: DatabaseBump | Restore | None, force: Force | None = None, report: str = ""
+    facts: HostFacts,
+    recovery: str,
+    bump: DatabaseBump | Restore | None,
+    force: Force | None = None,
+    report: str = "",
+    log: Log | None = None,
 ) -> list[Change]:
     """Put a bumped or forced copy of the stopped member's data into the staging directory. The member's data is only read."""
     if isinstance(bump, Restore):
         database = f"{facts.conf.snap_dir}/db"
         return [stage_file(facts, bump, database, _staging(facts, recovery), database_bytes(facts), has_checksum=False)]
-    return [stage_database(facts, recovery, bump, force, report)]
+    return [stage_database(facts, recovery, bump, force, report, log)]
 
 
 def stage_database(
-    facts: HostFacts, recovery: str, bump: DatabaseBump | None, force: Force | None, report: str
+    facts: HostFacts, recovery: str, bump: DatabaseBump | None, force: Force | None, report: str, log: Log | None
 ) -> StageBump:
     """Return the change of `stage` for a copy that keeps the cluster's IDs."""
     return StageBump(
@@ -45,6 +51,7 @@ def stage_database(
         loading=seconds_to_load(facts),
         force=force,
         report=report,
+        log=log,
     )
 
 

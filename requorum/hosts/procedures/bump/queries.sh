@@ -74,7 +74,11 @@ verify_bumped_revision() {
         return 1
     fi
     # Without a Raft snapshot, a new member would replay the WAL and never see the bump.
-    # The sandbox's time limit ends this loop.
+    await_raft_snapshot
+}
+
+# The sandbox's time limit ends this loop.
+await_raft_snapshot() {
     until grep -q 'saved snapshot' log; do
         sleep 0.01
     done

@@ -25,6 +25,7 @@ from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.recovery.run import Run
 from requorum.run.diagnosis import BumpPlan
 from requorum.run.verdict import Verdict
+lazy from requorum.run.raft_index import choose_index
 
 _ENTRIES_OF_A_START = 2
 """Before etcd serves, it appends the new leader's empty entry, and publishes its member's attributes."""
@@ -80,7 +81,9 @@ def _decide(run: Run) -> tuple[Bump | None, DatabaseBump | Restore | None]:
         explanation = "The earlier run that forced the cluster made no bump, and writes may have been lost."
         return Bump(0, Reason.EARLIER_RUN, explanation), None
     revision = revision_of(survivor)
-    amount = recorded.bump if recorded else choose_amount(revision, _highest_revision(survivor, reached), run.began_at)
+    amount = (
+        recorded.bump if recorded else choose_amount(revision, _highest_revision(survivor, reached), run.agreed_time)
+    )
     no_room = check_room_for_bump(survivor)
     decide = partial(decide_bump, wanted, amount, is_lossless=is_lossless, is_approved=run.is_bump_approved)
     # With a sandbox, the cluster keeps its IDs. Otherwise the bump takes a restore, with its own obstacles.
@@ -141,6 +144,10 @@ def _restore(run: Run, survivor: HostFacts, amount: int) -> Restore:
         for record in recorded_bumps([survivor])
         if isinstance(record, Restore) and includes_bump(survivor, record)
     )
+    first_index = None
+    if run.auth_enabled:
+        last_index = survivor.data.last_committed if survivor.data else 0
+        first_index = choose_index(revision_of(survivor) + amount, last_index)
     return replace(
         next(origins, Restore(snapshot="", source="", members=())),
         members=(RestoredMember(survivor.name, survivor.conf.name, survivor.conf.peer_urls),),
@@ -148,6 +155,7 @@ def _restore(run: Run, survivor: HostFacts, amount: int) -> Restore:
         token=f"requorum-{run.recovery}-after-{survivor.cluster_id or 0:x}",
         bump=amount,
         edits_database=not has_bump_flags(survivor),
+        first_index=first_index,
         forced_up_to=_find_reach(survivor),
         absent=tuple(name for name in run.inventory.host_names if name != survivor.name),
     )

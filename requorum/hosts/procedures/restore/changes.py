@@ -7,6 +7,7 @@ import base64
 import shlex
 from contextlib import suppress
 from dataclasses import dataclass, replace
+from functools import partial
 from typing import cast
 
 from requorum.common.shell import assign, call, shell_script
@@ -25,6 +26,7 @@ from requorum.remote import Remote
 from requorum.remote.probes.database import read_database
 from requorum.remote.sync import SET_SYNC_PROGRAM
 from requorum.run.change import ChangeFailedError, Shell, describe_failure
+lazy from requorum.run.raft_index import StagedData, raise_index
 
 _RESTORE_BYTES_PER_SECOND = 2_000_000
 """The lowest rate at which `snapshot restore` is assumed to copy, hash and index a database."""
@@ -81,6 +83,8 @@ class StageRestore(ScriptChange):
     """The version of the program that restores, if that is known to differ from `version`."""
     edits_database: bool = False
     """See `Restore.edits_database`."""
+    first_index: int = 0
+    """See `Restore.first_index`."""
 
     @property
     def seconds(self) -> float:
@@ -114,21 +118,26 @@ class StageRestore(ScriptChange):
 
     def do(self, shell: Shell) -> bool:
         has_acted = super().do(shell)
-        if self.edits_database:
-            self._bump_database(shell)
+        if self.edits_database or self.first_index:
+            self._raise_counters(shell)
         if keeps_old_members(self.tool_version or self.version):
             self._forget_old_members(shell)
         return has_acted
 
-    def _bump_database(self, shell: Shell) -> None:
-        """Raise the revision in the staged database, exactly once. After an interruption, the data is staged again."""
-        if "pending" not in self._run(shell, "begin the bump of the staged database", "begin_staged_bump"):
+    def _raise_counters(self, shell: Shell) -> None:
+        """Raise the Raft index and the revision in the staged data, exactly once. After an interruption, it is staged again."""
+        if "pending" not in self._run(shell, "begin to edit the staged data", "begin_staged_bump"):
             return
+        member = f"{self.staging}.{Stage.STAGED.value}/member"
         try:
-            self._edit(shell, "raise the revision in the staged database", plan_bump(self.bump))
+            if self.first_index:
+                run = partial(self._run, shell, "raise the Raft index in the staged data")
+                raise_index(StagedData(f"{member}/snap", f"{member}/wal", run), self.first_index)
+            if self.edits_database:
+                self._edit(shell, "raise the revision in the staged database", plan_bump(self.bump))
         except DataError as error:
-            raise ChangeFailedError(f"The restored database cannot be bumped: {error}.") from None
-        self._run(shell, "finish the bump of the staged database", "finish_staged_bump")
+            raise ChangeFailedError(f"The restored data cannot be edited: {error}.") from None
+        self._run(shell, "finish the edits of the staged data", "finish_staged_bump")
 
     def _forget_old_members(self, shell: Shell) -> None:
         """Drop the old cluster's members from the staged database. etcd 3.6 would take them for current members."""

@@ -55,6 +55,7 @@ def stage_file(
         skip_hash_check=not has_checksum,
         tool_version=restore_tool_version(facts),
         edits_database=bool(restore.edits_database),
+        first_index=restore.first_index or 0,
     )
 
 

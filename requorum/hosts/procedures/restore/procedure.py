@@ -39,6 +39,7 @@ from requorum.run.diagnosis import BumpPlan
 from requorum.run.patroni.plan import PatroniPlan
 from requorum.run.snapshots.found import describe_found
 from requorum.run.verdict import Verdict
+lazy from requorum.run.raft_index import choose_index
 
 if TYPE_CHECKING:  # Every run consults this procedure, so whatever finds or reads a snapshot is imported on use.
     from requorum.hosts.procedures.restore.salvage.replayer import Replayer
@@ -169,17 +170,21 @@ class RestoreProcedure(Procedure):
         if restore is None or diagnosis.snapshot is None:
             return self._with_alternative(diagnosis)
         reached, snapshot = list(run.reached.values()), diagnosis.snapshot
+        amount = amount_for_restore(reached, snapshot, run.agreed_time)
         if restore.token:
             bump = recall_bump(reached, restore, snapshot)
         else:
             bump = decide_bump(
                 run.inventory.etcd.bump_revision,
-                amount_for_restore(reached, snapshot, run.began_at),
+                amount,
                 is_lossless=diagnosis.is_lossless,
                 is_approved=run.is_bump_approved,
             )
         if not run.own_markers:
             restore = replace(restore, token=f"requorum-{run.recovery}", bump=bump.amount)
+            if snapshot.auth_enabled or snapshot.has_later_auth or run.auth_enabled or run.inventory.etcd.auth:
+                first_index = choose_index(snapshot.revision + amount, snapshot.consistent_index)
+                restore = replace(restore, first_index=first_index)
             tools = [restore_tool_version(facts) for facts in reached if facts.name in restore.hosts]
             if bump.amount and not can_bump_on_restore(snapshot, tools):
                 restore = replace(restore, edits_database=True)

@@ -23,7 +23,7 @@ stage_restored_data() {
     finish_staging "$user"
 }
 
-# Print "pending" if there is staged data that has not been bumped. Until `finish_staged_bump`, its
+# Print "pending" if there is staged data that has not been edited. Until `finish_staged_bump`, its
 # options then have another name, so that a resumed run does not use a half-edited database.
 begin_staged_bump() {
     if [ ! -e "$staged/options" ] || [ -e "$staged/bumped" ]; then
@@ -35,6 +35,8 @@ begin_staged_bump() {
 }
 
 finish_staged_bump() {
+    record_staged_edit || return 1
+    sync "$staged/member/snap" || return 1
     cp "$staged/bumped" "$staged/options" || return 1
     sync "$staged/options" "$staged"
 }
@@ -47,7 +49,11 @@ edit_staged_database() {
             return 1
         shift 2
     done
-    # Otherwise an abort would take the edit for a start of etcd.
+    record_staged_edit
+}
+
+# Otherwise an abort would take the edit for a start of etcd.
+record_staged_edit() {
     database_state "$staged" > "$staged/database" || return 1
     sync "$staged/database"
 }
