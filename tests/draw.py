@@ -14,7 +14,7 @@ from collections.abc import Iterable
 
 import pytest
 
-SEED = "143"
+SEED = "148"
 """Advance it once for each issue, and run the draw before you submit."""
 LENGTH = 16
 """The number of tests. It is chosen so that all of CI takes about 45 minutes."""
