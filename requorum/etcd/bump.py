@@ -22,8 +22,7 @@ MARGIN = 1_000_000_000
 REVISIONS_PER_SECOND = 100_000
 """This keeps revisions below 10**14 until 2057. Lua clients, such as APISIX, print no more digits."""
 _EPOCH = datetime(2026, 1, 1, tzinfo=UTC)
-_MAX_CLOCK_REVISION = 2**52
-"""JSON clients round numbers above 2**53. Not even a wrong clock may lead there."""
+_FIRST_ROUNDED_REVISION = 10**14
 
 _CLIENTS = "every client that watches etcd, caches its keys by revision, or had logged in with a password"
 _WITHOUT_BUMP = (
@@ -95,9 +94,12 @@ def restore_flags(amount: int) -> tuple[str, ...]:
 
 
 def revision_by_clock(now: datetime) -> int:
-    """Return the revision that no cluster can have passed by this time, unless it was bumped in the last hours."""
-    seconds = max(0, int((now - _EPOCH).total_seconds()))
-    return min(seconds * REVISIONS_PER_SECOND, _MAX_CLOCK_REVISION)
+    """Return the revision that no cluster can have passed by this time, unless it was bumped in the last hours.
+
+    A time that would lead to a revision that clients round is taken for a wrong clock, and gives 0.
+    """
+    revision = max(0, int((now - _EPOCH).total_seconds())) * REVISIONS_PER_SECOND
+    return revision if revision < _FIRST_ROUNDED_REVISION else 0
 
 
 def choose_amount(revision: int, highest: int, now: datetime) -> int:
@@ -108,7 +110,7 @@ def choose_amount(revision: int, highest: int, now: datetime) -> int:
     Args:
         revision: The data's revision.
         highest: The highest revision that the cluster is known to have reached.
-        now: The time on the control node.
+        now: The time, by most clocks if there are several.
     """
     highest = max(revision, highest)
     clock = revision_by_clock(now)

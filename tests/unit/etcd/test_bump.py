@@ -92,7 +92,8 @@ def test_known_revisions_count_if_the_clock_is_behind(year: int) -> None:
 
 def test_revisions_stay_exact_for_json_and_lua() -> None:
     assert bumped(22, NOW.replace(year=2057)) < 10**14
-    assert bumped(22, NOW.replace(year=9999)) < 2**53
+    assert bumped(22, NOW.replace(year=2058)) == 22 + MARGIN
+    assert bumped(22, NOW.replace(year=9999)) == 22 + MARGIN
 
 
 @pytest.mark.parametrize("new", [bumped(40, NOW), bumped(bumped(40, NOW), NOW), 40 + MARGIN])
