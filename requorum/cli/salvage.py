@@ -213,7 +213,7 @@ def _describe_trial(made: Rebuilt, available: str) -> str:
 
 def _advise_restore(output: Path, made: Rebuilt, bump: int) -> str:
     """Return how to restore the snapshot. `bump` is the bump that it still needs."""
-    from requorum.etcd.bump import restore_flags
+    from requorum.etcd.bump import OLD_TOKENS, restore_flags
     from requorum.etcd.versions import release_of
     from requorum.hosts.launchers.facts.offline import DISTRIBUTIONS_GUIDE
 
@@ -239,6 +239,8 @@ def _advise_restore(output: Path, made: Rebuilt, bump: int) -> str:
     )
     tool = "ETCDCTL_API=3 etcdctl" if () < release_of(made.database.etcd_version) < (3, 5) else "etcdutl"
     arguments = [_word(output), "--data-dir", "restored.etcd", *restore_flags(bump)]
+    if made.database.auth_enabled:
+        steps.insert(-1, OLD_TOKENS)
     return "\n".join([*steps, f"  {tool} snapshot restore {invocation.join(arguments)}"])
 
 

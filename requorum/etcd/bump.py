@@ -28,6 +28,8 @@ _CLIENTS = "every client that watches etcd, caches its keys by revision, or had 
 _WITHOUT_BUMP = (
     "Clients that saw a higher revision miss events silently, and those with an old token may get no answer."
 )
+OLD_TOKENS = "After the restore, restart every client that had logged in with a password, or it may get no answer."
+"""For a restore by etcd's own tools, which cannot raise the Raft index."""
 _ENDS_WATCHES = "That ends every watch, so a client must list its keys again or be restarted."
 
 

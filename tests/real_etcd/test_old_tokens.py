@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from requorum.etcd.bump import MARGIN
+from requorum.etcd.bump import MARGIN, OLD_TOKENS
 from requorum.etcd.versions import capabilities
 from requorum.hosts.facts.restore import STAGING_PREFIX
 from requorum.hosts.procedures.bump.changes import Force
@@ -33,13 +33,15 @@ def assert_rejects_token(member: Member) -> None:
     assert "invalid auth token" in answer or member.etcd.version.startswith("3.2"), answer
 
 
+def run_requorum(*arguments: str | Path) -> subprocess.CompletedProcess[str]:
+    return subprocess.run([sys.executable, "-m", "requorum", *arguments], capture_output=True, text=True, check=False)
+
+
 def assert_intact_and_restartable(member: Member, login: str, key: str) -> None:
     run = Etcdctl(member)
     assert run(login, "put", "later", "x")
     member.kill()
-    inspected = subprocess.run(
-        [sys.executable, "-m", "requorum", "inspect", str(member.data)], capture_output=True, text=True, check=False
-    )
+    inspected = run_requorum("inspect", member.data)
     assert inspected.returncode == 0, inspected.stdout + inspected.stderr
     member.start([member])
     until("the restarted member", lambda: bool(run(login, "get", key) and run(login, "get", "later")))
@@ -96,3 +98,36 @@ def test_after_a_bump(etcds: list[Etcd], tmp_path: Path, is_forced_on_copy: bool
             joiner.start([member, joiner], state="existing")
             until("the new member", lambda joiner=joiner: bool(Etcdctl(joiner)(ROOT, "get", "later")))
             assert_rejects_token(joiner)
+
+
+def test_a_value_from_before_the_jump_is_still_compared(etcds: list[Etcd], tmp_path: Path) -> None:
+    for etcd in etcds:
+        with Cluster.of(etcd, tmp_path / etcd.version, 3) as cluster:
+            member = cluster.members[0]
+            run = Etcdctl(member)
+            assert run(NOBODY, "user", "add", ROOT)
+            assert all(run.each(NOBODY, "role add root", "user grant-role root root", "auth enable"))
+            assert all(run.each(ROOT, "put old TRUE-VALUE", "put other x", "lease grant 3600", "lease grant 3600"))
+            cluster.kill()
+            member.directory = stop_and_stage(
+                member, Force(str(member.data / "member/snap/db"), True, True, False)
+            ).name
+            member.start([member])
+            until("the member", lambda run=run: bool(run(ROOT, "put", "later", "x")))
+            member.kill()
+
+            output = tmp_path / f"{etcd.version}.db"
+            salvage = ["salvage", member.data, "--etcd", etcd.folder / "etcd", "-o"]
+            intact = run_requorum(*salvage, output)
+            assert intact.returncode == 0, intact.stdout + intact.stderr
+            assert OLD_TOKENS in " ".join(intact.stdout.split())
+            assert OLD_TOKENS in " ".join(run_requorum("inspect", output).stdout.split())
+
+            database = member.data / "member/snap/db"
+            database.write_bytes(database.read_bytes().replace(b"TRUE-VALUE", b"FAKE-VALUE"))
+            inspected = run_requorum("inspect", member.data)
+            assert (inspected.returncode, "other writes than the WAL" in inspected.stdout) == (1, True), (
+                inspected.stdout
+            )
+            damaged = run_requorum(*salvage, output.with_suffix(".second"))
+            assert damaged.returncode == 6, damaged.stdout + damaged.stderr

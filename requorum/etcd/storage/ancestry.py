@@ -4,6 +4,7 @@ IDs cannot show that, because a cluster that is created again from the same conf
 """
 
 from collections.abc import Iterable
+from dataclasses import replace
 
 from requorum.etcd.bump import MARGIN
 from requorum.etcd.storage.backend import read_image
@@ -23,7 +24,9 @@ def is_produced_by(image: Image, stretch: Stretch) -> bool | None:
     applied = db.consistent_index or 0
     if db.term and stretch.term_at(applied) not in (0, db.term):
         return False
-    trace = Trace(image, db, stretch)
+    stretch, shift = stretch.close_jumps()
+    applied -= shift
+    trace = Trace(image, replace(db, consistent_index=applied), stretch)
     if not trace.is_consistent():
         return False
     if trace.has_match or stretch.needs_no_base:

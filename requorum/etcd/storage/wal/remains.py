@@ -9,6 +9,7 @@ from collections.abc import Collection, Sequence
 from dataclasses import dataclass, replace
 
 from requorum.common import progress
+from requorum.etcd.bump import MARGIN
 from requorum.etcd.storage.errors import DataError, FalseEndError
 from requorum.etcd.storage.protobuf import parse
 from requorum.etcd.storage.wal.conf_change import ConfChange, read_changes
@@ -106,6 +107,7 @@ class _Reader:
         self._runs: list[tuple[int, array[int]]] = []  # the first index and the locations of each stretch
         self._last = self._commit = self._node_id = self._cluster_id = 0
         self._snapshot = (0, 0)
+        self._jumps: set[tuple[int, int]] = set()  # the index before and after each that a recovery has made
         self._changes: list[ConfChange] = []
         self._crc: int | None = None
         self._settled: int | None = None  # the commit index before an interruption that no entry has followed yet
@@ -143,19 +145,21 @@ class _Reader:
         index, term = self._snapshot
         if self._settled is not None and self._settled < index <= self._commit and term > self._term_at(self._last):
             self._truncate(self._settled)  # a leader's snapshot has replaced these entries
-        stretches = tuple(
-            Stretch(
+        stretches: list[Stretch] = []
+        for first, locations in self._runs:
+            follows_jump = bool(stretches) and (stretches[-1].last, first - 1) in self._jumps
+            stretch = Stretch(
                 ((label, Entries(self.contents, first, locations)),),
                 self._commit,
                 frozenset({label}),
                 frozenset({self._node_id} - {0}),
                 tuple(self._changes),
                 self._may_be_restored,
+                stretches[-1] if follows_jump else None,
             )
-            for first, locations in self._runs
-        )
+            stretches.append(stretch)
         known = max(self._commit, index, 0 if self._has_end else before_newest)
-        return Remains(stretches, self._cluster_id, known, self._has_end, self._damage)
+        return Remains(tuple(stretches), self._cluster_id, known, self._has_end, self._damage)
 
     def _take(self, name: str, record: Record, base: int) -> None:
         at, kind, data = record
@@ -171,6 +175,10 @@ class _Reader:
             index, term = message.number(1), message.number(2)
             self._snapshot = max(self._snapshot, (index, term))
             self._may_be_restored |= term == 1
+            # No follower falls this far behind. A recovery has raised the index, after all entries were applied.
+            if index - self._last > MARGIN // 2 and self._settled is None and term == self._term_at(self._last):
+                self._jumps.add((self._last, index))
+                self._commit = self._last
             if index > self._last or self._term_at(index) not in (0, term):
                 self._interrupt()
         elif kind == METADATA:

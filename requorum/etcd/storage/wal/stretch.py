@@ -30,6 +30,8 @@ class Stretch:
     changes: tuple[ConfChange, ...] = ()
     may_be_restored: bool = False
     """The cluster may have had keys before its first entry."""
+    before_jump: Stretch | None = None
+    """The entries that directly precede these, if a recovery has raised the index between them. See `index_jump`."""
 
     def __len__(self) -> int:
         return sum(len(entries.locations) for _, entries in self.parts)
@@ -71,7 +73,21 @@ class Stretch:
             start, end = max(0, first - entries.first), max(0, last + 1 - entries.first)
             if locations := entries.locations[start:end]:
                 parts.append((label, Entries(entries.contents, entries.first + start, locations)))
-        return replace(self, parts=tuple(parts))
+        has_start = bool(parts) and first <= self.first
+        return replace(self, parts=tuple(parts), before_jump=self.before_jump if has_start else None)
+
+    def close_jumps(self) -> tuple[Stretch, int]:
+        """Return these entries after those before the jump, numbered without a gap, and how far their indexes fell."""
+        if self.before_jump is None:
+            return self, 0
+        earlier = self.before_jump.close_jumps()[0]
+        shift = self.first - earlier.last - 1
+        parts = [(label, replace(entries, first=entries.first - shift)) for label, entries in self.parts]
+        changes = [change for change in earlier.changes if change.index <= earlier.last]
+        changes += [
+            replace(change, index=change.index - shift) for change in self.changes if change.index >= self.first
+        ]
+        return replace(earlier, parts=(*earlier.parts, *parts), changes=tuple(changes)), shift
 
     def agrees_with(self, other: Stretch) -> bool | None:
         """Return whether both belong to one history; None if they do not overlap enough to tell."""
@@ -92,4 +108,5 @@ class Stretch:
             self.node_ids | other.node_ids,
             (*(change for change in other.changes if change.index < self.first), *self.changes),
             other.may_be_restored if other.first < self.first else self.may_be_restored,
+            other.before_jump if other.first < self.first else self.before_jump,
         )

@@ -11,7 +11,7 @@ from requorum.common.parsing.urls import without_credentials
 from requorum.common.parsing.utf8 import escape, printable
 from requorum.common.request import identity_arguments
 from requorum.common.text import align, plural, size
-from requorum.etcd.bump import choose_amount, restore_flags
+from requorum.etcd.bump import OLD_TOKENS, choose_amount, restore_flags
 from requorum.etcd.storage.backend import read_record, revision_of, serve_image
 from requorum.etcd.storage.usage import Consumer
 from requorum.offline.backups.database_file import Database
@@ -128,6 +128,9 @@ def advise(
             "Clients need a revision bump. For tools that cannot make one, use `salvage --bump` first. "
             "Restore it with your distribution's command, or with:"
         )
+        summary = inputs[0].database.summary
+        if summary and summary.auth_enabled:
+            text = f"{OLD_TOKENS} {text}"
         return text, [invocation.join(command)]
     return "To make a snapshot that etcd can restore:", [salvage()]
 
