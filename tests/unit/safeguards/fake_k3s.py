@@ -90,7 +90,7 @@ class FakeK3s(FakeCluster):
 
     def connect(self):
         self.monkeypatch.setattr("requorum.k3s.run.Remote", lambda host, **options: FakeServer(self, host))
-        self.monkeypatch.setattr("requorum.k3s.commands.resolve", lambda host: SimpleNamespace(user="root"))
+        self.monkeypatch.setattr("requorum.remote.ssh_commands.resolve", lambda host: SimpleNamespace(user="root"))
         self.monkeypatch.setattr("requorum.offline.salvage.inputs._SETTLE_SECONDS", 0)
         return {"etcd": {"runtime": "k3s", "hosts": {name: {"address": address_of(name)} for name in NAMES}}}
 

@@ -61,7 +61,7 @@ def test_host_binaries_are_only_a_fallback(host: Rooted) -> None:
 def test_hanging_docker_does_not_prevent_the_fallback(host: Rooted) -> None:
     for name_ in ("etcd", "etcdctl"):
         stand_in(host.root / "bin", name_, "echo the host's own")
-    stand_in(host.root / "bin", "docker", f'echo "$*" > {host.root}/ran; exec /bin/sleep 60')
+    stand_in(host.root / "bin", "docker", f'echo "$*" >> {host.root}/ran; exec /bin/sleep 60')
     script = extract_script()
     assert "timeout -k 5 240 " in script
     result = host.run(script.replace("-k 5 240", "-k 1 1"), seconds=20)
