@@ -9,8 +9,6 @@ from tests.unit.safeguards.agreement import COMPARED, Answer, ask, generate_stat
 from tests.unit.safeguards.hazards import BEHIND, CURRENT, UNWRITTEN
 from tests.unit.safeguards.situation import Situation, State
 
-pytestmark = pytest.mark.slow
-
 STATES = generate_states(seed=148, count=200)
 
 
