@@ -124,7 +124,7 @@ class PodComparison(Comparison[Volume]):
     inspector: Inspector
 
     def link(self, newer: Record[Volume], older: Record[Volume]) -> Link:
-        return Link.SHOWN  # `find_conflict` has every objection.
+        return Link.SHOWN  # `find_conflict` has already ruled out another history.
 
     def find_shortfall(self, kept: Record[Volume], other: Record[Volume]) -> Shortfall:
         if not kept.is_serving and self.inspector.is_ahead_of(kept.name, other.name):
@@ -138,18 +138,22 @@ class PodComparison(Comparison[Volume]):
     def is_unrelated(self, other: History[Volume], kept: History[Volume], others: Sequence[History[Volume]]) -> bool:
         return False  # Every pod is meant to be a member of this cluster.
 
+    def find_conflict(self, history: Sequence[Record[Volume]], record: Record[Volume]) -> str:
+        for member in history:
+            if self._are_different(member, record):
+                return f"{member.name} and {record.name} have different data."
+        return ""
+
+    def _are_different(self, record: Record[Volume], other: Record[Volume]) -> bool:
+        """Return whether two pods have different histories. Without a comparison, they count as different."""
+        return True
+
 
 @dataclass
 class _VolumeComparison(PodComparison):
     survey: Survey
     survivor: str
     has_corrupt_alarm: bool
-
-    def find_conflict(self, history: Sequence[Record[Volume]], record: Record[Volume]) -> str:
-        for member in history:
-            if self._are_different(member, record):
-                return f"{member.name} and {record.name} have different data."
-        return ""
 
     def has_later_writes(self, record: Record[Volume], survivor: Record[Volume]) -> bool:
         return survivor.lacks(record)
@@ -192,12 +196,6 @@ class _VolumeComparison(PodComparison):
 @dataclass
 class ServedComparison(PodComparison):
     """Compares a serving cluster with the volumes for which `has_other_writes` holds."""
-
-    def find_conflict(self, history: Sequence[Record[Volume]], record: Record[Volume]) -> str:
-        for member in history:
-            if self._are_different(member, record):
-                return f"{member.name} and {record.name} have different data."
-        return ""
 
     def _are_different(self, record: Record[Volume], other: Record[Volume]) -> bool:
         stopped, rival = sorted((record, other), key=lambda copy: copy.is_serving)
