@@ -1,6 +1,6 @@
 """Compare the data with which a recovery would continue with the cluster's newest backup.
 
-Invariant: writes that only a backup has are given up only with `--accept-loss`, and the loss then names that backup.
+Invariant: writes that only a backup has are discarded only with `--accept-loss`, and the loss then names that backup.
 Only manifests are read, so this needs no private key. Backups that cannot be read in time never stop a recovery, but
 the loss says that they were not consulted.
 """
@@ -180,7 +180,7 @@ def consider_backups[SomeDiagnosis: Diagnosis](
 def put_backup_first[SomeDiagnosis: Diagnosis](
     refusal: SomeDiagnosis, newest: NewestBackups, consent: Consent, plan_with: Callable[[Decisions], Diagnosis]
 ) -> SomeDiagnosis:
-    """Withdraw the advice to accept some other loss if that flag would also give up a backup that has more data.
+    """Withdraw the advice to accept some other loss if that flag would also discard the later writes of a backup.
 
     Args:
         plan_with: Returns the result of `consider_backups` for a run that has these further flags.
@@ -307,5 +307,5 @@ def _ask_about(backup: Backup, summary: str, accept: Decisions) -> Problem:
     """Return the refusal. It recommends no flag, because the restore keeps more."""
     restore = invocation.command("recovery", restore=str(backup.location), needs_key=backup.manifest.is_encrypted)
     keep = lines("To keep those writes, restore the backup:", command(restore))
-    remedy = lines(keep, f"To give up those writes, {rerun_with(accept)}.")
+    remedy = lines(keep, f"To continue without those writes, {rerun_with(accept)}.")
     return Problem("backup-ahead", "", summary, remedy, evidence=Evidence.MISSING_DATA)

@@ -1,4 +1,4 @@
-"""Let staged data continue above every Raft index that a client's token can have. See `etcd.storage.index_jump`.
+"""Raise the Raft index of staged data above the index in any client's token. See `etcd.storage.index_jump`.
 
 Invariant: only data that etcd has not served yet is edited. If that is interrupted, the caller stages it again.
 """

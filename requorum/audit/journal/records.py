@@ -169,7 +169,7 @@ class AssessedLoss:
     expected_keys: int = 0
     """How many keys are known to be lost before any list is written."""
     backup: str = ""
-    """The name of a backup whose later writes the operator gives up."""
+    """The name of a backup whose later writes the operator has agreed to lose."""
     v2_keys: int = 0
     """How many v2 keys the restored backup has. A snapshot does not contain them."""
 

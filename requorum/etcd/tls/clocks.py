@@ -88,7 +88,7 @@ class Clock:
 
 
 def find_agreed_time(control_time: datetime, offsets: Iterable[float]) -> datetime:
-    """Return the median of the control node's clock and of those that are so many seconds ahead of it.
+    """Return the median of all clocks. `offsets` has the seconds by which each host is ahead of the control node.
 
     Between two, the earlier one wins, because a revision that is too high stays so for good.
     """

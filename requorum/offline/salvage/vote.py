@@ -31,7 +31,7 @@ class _Conflicts(Comparison[Member]):
         return SEVERAL_HISTORIES if any({kept.source, record.source} in self.pairs for kept in history) else ""
 
     def link(self, newer: Record[Member], older: Record[Member]) -> Link:
-        return Link.SHOWN  # The pairs are every objection.
+        return Link.SHOWN  # The comparison of each pair has already ruled out another history.
 
 
 class Vote:

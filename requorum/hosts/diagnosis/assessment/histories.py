@@ -79,7 +79,7 @@ class HostComparison(Comparison[HostFacts]):
         return next(_obstacles(members, record.source, can_compare=self.can_compare), "")
 
     def link(self, newer: Record[HostFacts], older: Record[HostFacts]) -> Link:
-        return Link.SHOWN  # `find_conflict` has every objection.
+        return Link.SHOWN  # `find_conflict` has already ruled out another history.
 
     def find_shortfall(self, kept: Record[HostFacts], other: Record[HostFacts]) -> Shortfall:
         if is_contained(other.source, kept.source):

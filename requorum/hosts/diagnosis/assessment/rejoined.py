@@ -1,7 +1,7 @@
 """A quorum that has returned only because emptied members rejoined under their old IDs.
 
 Such a member forgot what it had acknowledged, and elected the last member with data, which may have lagged. Clients
-that saw the later revisions then miss events, and only a revision bump makes them list again. A bump needs a forced start.
+that saw the later revisions then miss events, and only a revision bump ends their watches. A bump needs a forced start.
 
 Invariant: such a cluster is forced only if the survivor has every write that this quorum has acknowledged. Several rejoined
 members can commit without it, so their WALs are compared again once they are stopped.

@@ -4,7 +4,7 @@ Invariant: the member's own files are only read. The copy counts as staged only 
 
 At its start, etcd raises its revision to that of the last compaction. So it is enough to write the two values in which
 the database records that compaction. The WAL's writes must be applied first, or they would get other revisions than
-their clients were told. With authentication, the Raft index is raised too. See docs/design/revision-bump.md.
+etcd returned to their clients. With authentication, the Raft index is raised too. See docs/design/revision-bump.md.
 """
 
 import base64
