@@ -8,7 +8,6 @@ import contextlib
 import multiprocessing
 import os
 import re
-import select
 import signal
 import subprocess
 import sys
@@ -123,16 +122,23 @@ class Started:
         """Abort the process and its workers one by one, and return the stacks that pytest's faulthandler prints."""
         before = len(self.output)
         group = subprocess.run(["pgrep", "-g", str(self.process.pid)], stdout=subprocess.PIPE, check=False, text=True)
-        processes = [os.pidfd_open(int(pid)) for pid in group.stdout.split()]
-        for process in processes:
-            signal.pidfd_send_signal(process, signal.SIGSTOP)
-        for process in processes:
-            signal.pidfd_send_signal(process, signal.SIGABRT)
-            signal.pidfd_send_signal(process, signal.SIGCONT)
-            select.select([process], [], [], 5)  # wait for it to exit
-            os.close(process)
+        pids = [int(pid) for pid in group.stdout.split()]
+        for pid in pids:
+            os.kill(pid, signal.SIGSTOP)
+        for pid in pids:
+            os.kill(pid, signal.SIGABRT)
+            os.kill(pid, signal.SIGCONT)
+            _wait_for_exit(pid)
         self.process.join()
         return self.output[before:]
+
+
+def _wait_for_exit(pid: int) -> None:
+    """Wait up to five seconds until the process is gone, or is a zombie."""
+    deadline = time.monotonic() + 5
+    with contextlib.suppress(OSError):
+        while "State:\tZ" not in Path(f"/proc/{pid}/status").read_text() and time.monotonic() < deadline:
+            time.sleep(0.01)
 
 
 def start(*args: str, folder: Path = ROOT, stdin: str = os.devnull, **variables: str) -> Started:

@@ -127,10 +127,12 @@ def inventory(tmp_path: Path) -> str:
     return f"--inventory={file}"
 
 
-def test_other_tests_are_left_alone() -> None:
+def test_other_tests_are_left_alone(tmp_path: Path) -> None:
     """No inventory is needed, no host is contacted, and pytest's options and reporter work as usual."""
     before = sorted((ROOT / "reports").glob("*/*"))
-    result = run("tests/unit/inventory/test_inventory_good.py", "-k", "defaults", "-x", "-v")
+    # Without --basetemp, it would delete the temporary directories of earlier sessions, which can take minutes.
+    own_directory = f"--basetemp={tmp_path / 'nested'}"
+    result = run("tests/unit/inventory/test_inventory_good.py", "-k", "defaults", "-x", "-v", own_directory)
     assert result.exit == 0, result.output
     assert " PASSED " in result.output
     assert "%]" in result.output
