@@ -61,10 +61,10 @@ def test_the_listing_has_numbers_titles_and_hosts_in_plain_words(directory: str,
 
 def test_plain_pytest_selects_the_quick_unit_tests() -> None:
     # Importing only a few files saves time.
-    files = "python_files=test_tiers.py test_systems_results.py test_recovery.py"
+    files = "python_files=test_tiers.py test_draw.py test_recovery.py"
     result = run_module("pytest", "--collect-only", "-q", "-o", files)
     assert result.returncode == 0, result.stdout + result.stderr
-    assert "test_systems_results.py::" in result.stdout
+    assert "test_draw.py::" in result.stdout
     assert "test_tiers.py::" not in result.stdout
     assert "tests/rehearsal" not in result.stdout
 

@@ -6,13 +6,11 @@ saved state `whole` before each test. States that a test saves are kept, so late
 `labs(members=5, user="ops", ...)` provides other kinds of lab in the same way. Only one lab is powered on at a time.
 
 Set REQUORUM_ETCD to a version or a directory (see `Spec.etcd`) to use that etcd on all hosts instead of Debian's.
-Set REQUORUM_MINUTES to skip the rehearsals that have not begun after that time.
 """
 
 import os
 import re
 import shutil
-import time
 import warnings
 from collections.abc import Callable, Generator, Iterator
 from dataclasses import replace
@@ -21,14 +19,12 @@ from pathlib import Path
 import pytest
 
 from lab import Lab, LabError, Spec, binaries, inventory, requirements, state
-from tests.rehearsal.helpers import following, member_logs, systems_results, witnesses
+from tests.rehearsal.helpers import following, member_logs, witnesses
 from tests.rehearsal.helpers.runbook_runs import reports_of
+from tests.whole_suite import coverage
 
 Labs = Callable[..., Lab]
 OWN_ETCD = os.environ.get("REQUORUM_ETCD", "")
-_DEADLINE = time.monotonic() + 60 * float(os.environ.get("REQUORUM_MINUTES") or "inf")
-_shape = pytest.StashKey[Spec]()
-"""The specification of the last lab that a test requested."""
 CLUSTER = pytest.StashKey[member_logs.Cluster]()
 """The last lab or StatefulSet that a test requested."""
 
@@ -40,15 +36,6 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
     for item in items:
         if item.path.is_relative_to(here):
             item.add_marker(pytest.mark.rehearsal)
-
-
-@pytest.hookimpl(tryfirst=True)
-def pytest_runtest_setup(item: pytest.Item) -> None:
-    """Skip what an earlier part of a long suite has done, and what is left for a later part."""
-    if item.get_closest_marker("system") and systems_results.has_passed(item.nodeid):
-        pytest.skip("passed before, with the same code")
-    if time.monotonic() > _DEADLINE and not item.get_closest_marker("skip"):
-        pytest.skip("not run within REQUORUM_MINUTES")
 
 
 @pytest.hookimpl(wrapper=True)
@@ -94,18 +81,6 @@ def _built() -> Iterator[dict[Spec, Lab]]:
         lab.down()
 
 
-@pytest.hookimpl(wrapper=True)
-def pytest_runtest_makereport(
-    item: pytest.Item, call: pytest.CallInfo[None]
-) -> Generator[None, pytest.TestReport, pytest.TestReport]:
-    """Record the result of a test marked `system("NAME")` as a row of reports/systems.md."""
-    report = yield
-    row = next((name for mark in item.iter_markers("system") for name in mark.args), "")
-    if row and _shape in item.stash and (report.failed or (report.when == "call" and report.passed)):
-        systems_results.record(item.nodeid, item.stash[_shape], row, call.excinfo.exconly() if call.excinfo else "")
-    return report
-
-
 @pytest.fixture
 def labs(request: pytest.FixtureRequest, _built: dict[Spec, Lab]) -> Labs:
     """Return a function that takes the fields of a Spec (except `name`) and returns such a lab, healthy.
@@ -121,7 +96,6 @@ def labs(request: pytest.FixtureRequest, _built: dict[Spec, Lab]) -> Labs:
         if packages:  # the name keeps this lab apart from one without them
             fields["name"] = "-".join(packages)
         shape = Spec(**fields)  # type: ignore[arg-type]
-        request.node.stash[_shape] = shape
         # Power off the other labs, so that this one gets their inotify instances and CPU time.
         for other in (lab for built, lab in _built.items() if built != shape):
             other.power_off(*other.machines)
@@ -146,6 +120,7 @@ def labs(request: pytest.FixtureRequest, _built: dict[Spec, Lab]) -> Labs:
 
 def _observe(lab: Lab, test: pytest.Item) -> Lab:
     test.stash[CLUSTER] = lab
+    test.stash.setdefault(coverage.REPORTS, []).append(reports_of(lab))
     marker = test.get_closest_marker("bump_revision")
     inventory.set_bump_revision(lab.inventory_path, marker.args[0] if marker else None)
     if lab.record.spec.has_past_on_hosts:

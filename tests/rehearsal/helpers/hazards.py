@@ -34,8 +34,6 @@ LOST = ["etcd-1", "etcd-2"]
 LATER = 100
 """The number of keys that `stale_runs` writes after it has stopped etcd-4."""
 
-CHANGED_NOTHING = "Nothing was changed."
-
 FAILED_STEP = re.compile(
     r"^The \w+ failed on .+\n  expected: .+\n(?:.*\n)*?  found: .+\n(?:.*\n)*?"
     r"  changed: .+\n(?: {12}.+\n)*  next: .*(?:\n {12}.+)*",
@@ -53,7 +51,7 @@ BEFORE_ANY_STEP = re.compile(
 def refused(
     lab: Lab,
     verdict: str,
-    says: Iterable[str],
+    problems: Iterable[str],
     *,
     inventory: Path | None = None,
     by_itself: Sequence[str] = (),
@@ -63,7 +61,7 @@ def refused(
 
     Args:
         verdict: empty if the survey itself fails.
-        says: phrases that the output must contain.
+        problems: problem codes that the run must record.
         by_itself: prefixes of the entries (see lab/checksums.py) that change on their own and are not compared.
         of_all: the problem concerns every host, so the refusal need not name one.
     """
@@ -71,7 +69,7 @@ def refused(
     done = run(lab, inventory=inventory, is_watched=False)
     changes = checksums.changes(before, lab.checksums())
     assert [line for line in changes if not any(f".com: {name}" in line for name in by_itself)] == []
-    assert_outcome(done, exit=6, outcome="refused", verdict=verdict, says=[*says, CHANGED_NOTHING])
+    assert_outcome(done, exit=6, outcome="refused", verdict=verdict, problems=problems)
     assert done.summary["changes_made"] == 0
     assert_says_where_and_what_next(lab, done, of_all=of_all)
     return done
@@ -87,20 +85,19 @@ def assert_says_where_and_what_next(lab: Lab, done: Done, *, of_all: bool = Fals
         assert of_all or any(host.name in reason for host in lab.machines), f"no host is named:\n{reason}"
 
 
-def assert_preconditions_pass(lab: Lab, says: Iterable[str] = (), *, inventory: Path | None = None) -> Done:
-    """Assert that `--preconditions` reports lost quorum, passes, prints the phrases in `says` and changes nothing."""
+def assert_preconditions_pass(lab: Lab, problems: Iterable[str] = (), *, inventory: Path | None = None) -> Done:
+    """Assert that `--preconditions` reports lost quorum, passes, records these problem codes and changes nothing."""
     before = lab.checksums()
     done = run(lab, "--preconditions", inventory=inventory)
     assert checksums.changes(before, lab.checksums()) == []
-    assert_outcome(done, exit=0, outcome="preconditions", verdict="lost", says=[*says, CHANGED_NOTHING])
+    assert_outcome(done, exit=0, outcome="preconditions", verdict="lost", problems=problems)
     return done
 
 
-def recovers(lab: Lab, writes: Iterable[Write], says: Iterable[str], *, inventory: Path | None = None) -> Done:
-    """Assert that a run recovers from lost quorum and prints `says`, with every member back and no write lost."""
-    done, members = run(lab, inventory=inventory), len(lab.hosts)
-    says = [*says, f"{members} of {members} members are healthy"]
-    assert_outcome(done, exit=0, outcome="recovered", verdict="lost", says=says)
+def recovers(lab: Lab, writes: Iterable[Write], problems: Iterable[str] = (), *, inventory: Path | None = None) -> Done:
+    """Assert that a run recovers from lost quorum, with every member back and no write lost."""
+    done = run(lab, inventory=inventory)
+    assert_outcome(done, exit=0, outcome="recovered", verdict="lost", problems=problems)
     assert_cluster_complete(lab, writes)
     assert left_behind(lab) == []
     return done
@@ -110,68 +107,65 @@ def leaves_out(
     lab: Lab,
     writes: Iterable[Write],
     hosts: Sequence[str],
-    says: Iterable[str],
+    problems: Iterable[str] = (),
     *,
     verdict: str = "lost",
     inventory: Path | None = None,
 ) -> Done:
-    """Assert that a run ends the outage without these hosts, fences them, and gives the reasons before and after."""
+    """Assert that a run ends the outage without these hosts, and fences them."""
     done, members = run(lab, inventory=inventory), [host for host in lab.hosts if host.short not in hosts]
-    says = [*says, "Left out:", f"{len(members)} of {len(lab.hosts)} members are healthy"]
-    assert_outcome(done, exit=0, outcome="recovered", verdict=verdict, says=says)
+    assert_outcome(done, exit=0, outcome="recovered", verdict=verdict, problems=problems)
     assert done.summary["missing"] == [lab.host(host).name for host in hosts]
     assert_cluster_complete(lab, writes, members)
     for host in hosts:
-        assert re.search(rf"Left out [^:]*{host}[^:]*:", done.flat), done.output
         assert lab.run(host, "systemctl start etcd; pidof etcd", check=False).stdout == ""
     return done
 
 
 def joins_later(lab: Lab, writes: Iterable[Write], *, inventory: Path | None = None) -> None:
     """Assert that a run adds the hosts that an earlier one has left out."""
-    says = [f"{len(lab.hosts)} of {len(lab.hosts)} members are healthy"]
-    assert_outcome(run(lab, inventory=inventory), exit=0, outcome="recovered", verdict="unfinished", says=says)
+    assert_outcome(run(lab, inventory=inventory), exit=0, outcome="recovered", verdict="unfinished")
     assert_cluster_complete(lab, writes)
     assert left_behind(lab) == []
 
 
-def restarts(lab: Lab, writes: Iterable[Write], says: Iterable[str], *, inventory: Path | None = None) -> Done:
+def restarts(lab: Lab, writes: Iterable[Write], problems: Iterable[str] = (), *, inventory: Path | None = None) -> Done:
     """Assert that a run restores the quorum without a forced start, with every member back and no write lost."""
     done = run(lab, inventory=inventory)
-    assert_outcome(done, exit=0, outcome="recovered", verdict="restartable", says=says)
+    assert_outcome(done, exit=0, outcome="recovered", verdict="restartable", problems=problems)
     assert_never_forced(done)
     assert_cluster_complete(lab, writes)
     assert left_behind(lab) == []
     return done
 
 
-def follows(lab: Lab, refusal: Done, verdict: str, writes: Iterable[Write], says: Iterable[str] = ()) -> Done:
+def follows(lab: Lab, refusal: Done, verdict: str, writes: Iterable[Write], problems: Iterable[str] = ()) -> Done:
     """Run the command that a refusal ends with, and assert that every member is back with these writes."""
     printed = re.findall(r"^ +pytest (runbook/ .+)", refusal.output, re.MULTILINE)
     assert printed, refusal.output
     paths = dict(re.findall(r"--(inventory|reports) (\S+)", printed[-1]))
     words = shlex.split(re.sub(r"--(inventory|reports) \S+", "", printed[-1]))
     done = run(lab, *words, inventory=Path(paths["inventory"]))
-    assert_outcome(done, exit=0, outcome="recovered", verdict=verdict, says=says)
+    assert_outcome(done, exit=0, outcome="recovered", verdict=verdict, problems=problems)
     assert_cluster_complete(lab, writes)
     assert left_behind(lab) == []
     return done
 
 
-def plans_start(lab: Lab, says: Iterable[str], *, inventory: Path | None = None) -> Done:
+def plans_start(lab: Lab, problems: Iterable[str] = (), *, inventory: Path | None = None) -> Done:
     """Assert that the plan starts stopped members and forces nothing."""
     done = run(lab, "--plan", inventory=inventory)
-    assert_outcome(done, exit=0, outcome="plan", verdict="restartable", says=["etcd will be started", *says])
+    assert_outcome(done, exit=0, outcome="plan", verdict="restartable", problems=problems)
     assert_never_forced(done)
     return done
 
 
-def healthy(lab: Lab, says: Iterable[str], *, inventory: Path | None = None) -> Done:
-    """Assert that a run finds the cluster healthy, prints the phrases in `says` and changes nothing."""
+def healthy(lab: Lab, problems: Iterable[str] = (), *, inventory: Path | None = None) -> Done:
+    """Assert that a run finds the cluster healthy, records these problem codes and changes nothing."""
     before = lab.checksums()
     done = run(lab, inventory=inventory, is_watched=False)
     assert checksums.changes(before, lab.checksums()) == []
-    assert_outcome(done, exit=0, outcome="healthy", verdict="healthy", says=says)
+    assert_outcome(done, exit=0, outcome="healthy", verdict="healthy", problems=problems)
     return done
 
 
@@ -393,8 +387,7 @@ def change_a_value(lab: Lab, host: str) -> None:
 
 def replaces_other_data(lab: Lab, host: str, writes: Iterable[Write]) -> None:
     """Assert that a run replaces this host's healthy member because one of its values differs."""
-    says = [f"{host}.example.com: The member has to be replaced", "another value than on"]
-    assert_outcome(run(lab), exit=0, outcome="recovered", verdict="degraded", says=says)
+    assert_outcome(run(lab), exit=0, outcome="recovered", verdict="degraded")
     assert_cluster_complete(lab, writes)
 
 

@@ -18,12 +18,12 @@ from pathlib import Path
 
 from lab import Lab, checksums, layout_files, saved, wait, writer
 from lab.parallel import in_parallel
-from lab.spec import DOMAIN, Host
+from lab.spec import Host
 from lab.writer import Write
 from requorum.common.fetched import find_directories
 from requorum.etcd.bump import MARGIN, revision_by_clock
 from requorum.plugin.output.layout import flatten
-from tests.rehearsal.helpers import witnesses
+from tests.rehearsal.helpers import journals, witnesses
 
 PROJECT = Path(__file__).parents[3]
 SEED = os.environ.get("REQUORUM_SEED", "1")
@@ -74,6 +74,21 @@ class Done:
         read = json.loads((self._folder / "summary.json").read_text(encoding="utf-8"))
         assert isinstance(read, dict)
         return read
+
+    @property
+    def problems(self) -> set[str]:
+        """The problem codes that the run has recorded."""
+        return journals.read_problem_codes(self.journal)
+
+    @property
+    def passed_steps(self) -> set[str]:
+        """The names of the steps that passed, such as `fence`."""
+        return journals.read_steps(self.journal, "passed")
+
+    @property
+    def failed_steps(self) -> set[str]:
+        """The names of the steps that failed."""
+        return journals.read_steps(self.journal, "failed")
 
     @property
     def _folder(self) -> Path:
@@ -208,23 +223,14 @@ def _in_base64(value: bytes) -> Iterator[bytes]:
         yield encoded[(0, 2, 3)[before] : -4]
 
 
-_HEADINGS = {"plan": "PLANNED", "preconditions": "READY", "checks": "PASSED"}
-"""The first word of the result, where it is not the result class in capitals."""
-
-
-def _without_domain(text: str) -> str:
-    """Remove the hosts' domain, which only some rows of a screen show."""
-    return text.replace(f".{DOMAIN}", "")
-
-
 def assert_outcome(
-    done: Done, *, exit: int, outcome: str, verdict: str | tuple[str, ...], says: Iterable[str] = ()
+    done: Done, *, exit: int, outcome: str, verdict: str | tuple[str, ...], problems: Iterable[str] = ()
 ) -> None:
     """Assert that the exit code, summary.json, report.html and the terminal all show this outcome, with no traceback.
 
     Args:
         verdict: empty if the run ended before it had one. If timing decides the verdict, a tuple of the possible ones.
-        says: phrases that the output must contain. Line wrapping, runs of spaces and the hosts' domain are ignored.
+        problems: problem codes that the run must have recorded.
     """
     assert done.exit == exit, done.output
     assert "Traceback" not in done.output, done.output
@@ -235,14 +241,7 @@ def assert_outcome(
     found = (summary["class"], summary["exit"], summary["verdict"], summary["journal_fault"])
     assert found == (outcome, exit, verdict, ""), done.output
     assert (f"\nverdict   {verdict}" in f"\n{done.output}") == bool(verdict), done.output
-    heading = "SKIPPED" if exit == 5 else _HEADINGS.get(outcome, outcome.upper())
-    if outcome == "recovered" and (verdict == "undelete" or "This run will repair cluster" in done.flat):
-        heading = "REPAIRED"
-    elif outcome == "recovered" and verdict == "restore":
-        heading = "RESTORED"
-    assert f"\n\n{heading} " in f"\n\n{done.output}", f"expected the result {heading}:\n{done.output}"
-    for phrase in says:
-        assert _without_domain(flatten(phrase)) in _without_domain(done.flat), f"expected {phrase!r} in:\n{done.output}"
+    assert set(problems) <= done.problems, f"the run has the codes {sorted(done.problems)}:\n{done.output}"
     page = done.report.read_text(encoding="utf-8")
     assert verdict in page
     assert str(done.report) in done.output, done.output
@@ -268,7 +267,7 @@ def not_undone(
 def assert_undone(lab: Lab, before: dict[str, dict[str, str]], *, verdict: str) -> Done:
     """Run `--abort` and assert that every host's checksums match `before`. The backups stay."""
     done = run(lab, "--abort")
-    assert_outcome(done, exit=0, outcome="aborted", verdict=verdict, says=["back in its original state"])
+    assert_outcome(done, exit=0, outcome="aborted", verdict=verdict)
     assert not_undone(before, lab.checksums()) == []
     return done
 

@@ -1,0 +1,1 @@
+"""Run every test once, over as many sittings as it takes. `tox -e all` uses this package."""
