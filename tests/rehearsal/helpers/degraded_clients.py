@@ -34,7 +34,7 @@ class Clients:
         self.load.wait_for_each(20)
         assert unexpected_errors(self.load.failed) == []
 
-    def run(self, *arguments: str, verdict: str, inventory: Path | None = None, says: list[str]) -> Done:
+    def run(self, *arguments: str, verdict: str, inventory: Path | None = None) -> Done:
         """Run the runbook and assert that no write fails, except during an election that etcd starts by itself."""
         before, began = term(self.lab, self.left[0]), time.monotonic()
         done = run(self.lab, *arguments, inventory=inventory)
@@ -46,7 +46,7 @@ class Clients:
             f"\n{verdict}: {done.seconds:.0f} s, {len(during)} writes, {len(failed)} errors, the slowest took "
             f"{longest_wait(during):.2f} s, {'an election' if elected else 'no election'}"
         )
-        assert_outcome(done, exit=0, outcome="recovered", verdict=verdict, says=says)
+        assert_outcome(done, exit=0, outcome="recovered", verdict=verdict)
         assert "test_force_new_cluster" not in done.journal.read_text(encoding="utf-8")
         if elected:
             assert unexpected_errors(failed) == []

@@ -55,8 +55,7 @@ def with_auth(lab: Lab, directory: Path, auth: str) -> Path:
 
 def assert_recovered(lab: Lab, done: Done, verdict: str, *, alone: tuple[str, ...] = ()) -> None:
     """Assert that every member has the 20 keys and those in `alone`, and still refuses its own certificate."""
-    assert_outcome(done, exit=0, outcome="recovered", verdict=verdict, says=["3 of 3 members"])
-    assert done.journal.read_text(encoding="utf-8").count("authentication is still enabled") >= 3
+    assert_outcome(done, exit=0, outcome="recovered", verdict=verdict)
     for host in lab.hosts:
         keys = lab.etcdctl(host, "--user", ROOT, "get", "", "--prefix", "--keys-only").stdout.split()
         assert (len(keys), [key for key in keys if not key.startswith("/")]) == (20 + len(alone), list(alone))

@@ -61,10 +61,10 @@ def assert_quota(lab: Lab, quota: int) -> None:
     assert metric(lab, "etcd_server_quota_backend_bytes") == [quota] * len(lab.hosts)
 
 
-def assert_repaired(done: Done, verdict: str, *says: str) -> None:
-    print(done.output)
-    assert (done.exit, done.summary["verdict"]) == (0, verdict)
-    assert [phrase for phrase in says if phrase not in done.flat] == []
+def assert_repaired(done: Done, verdict: str, *steps: str) -> None:
+    """Assert that a run has succeeded with this verdict, and that these steps have passed."""
+    assert (done.exit, done.summary["verdict"]) == (0, verdict), done.output
+    assert set(steps) <= done.passed_steps, done.output
 
 
 def assert_complete(lab: Lab, writes: list[Write], load: Load | None = None) -> None:
