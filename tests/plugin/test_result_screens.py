@@ -2,7 +2,7 @@
 
 The fakes of the other screens cannot be changed, so these runs use the small project. To write the files again:
 
-    REQUORUM_WRITE_SCREENS=1 pytest tests/plugin/test_result_screens.py
+    tox -e screens
 """
 
 import os

@@ -2,7 +2,7 @@
 
 After a change of wording, write the files again and read their diff:
 
-    REQUORUM_WRITE_SCREENS=1 pytest tests/plugin/screens
+    tox -e screens
 """
 
 import os

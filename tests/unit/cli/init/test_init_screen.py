@@ -1,5 +1,6 @@
 """The screen of `requorum init`, and the command with which it ends. No host is contacted."""
 
+import os
 from dataclasses import replace
 from pathlib import Path
 from types import SimpleNamespace
@@ -56,7 +57,10 @@ def test_the_screen_in_an_outage(monkeypatch, capsys) -> None:
     """The outage guide shows this screen, so the members have the same names as in its other screens."""
     members = tuple(replace(b.member(number), name=f"etcd-{number}") for number in range(3))
     facts = replace(b.leaderless(0, b.data(0, members)), conf=b.conf(0, ETCD_NAME="etcd-0"))
-    assert run_init([facts, None, None], monkeypatch, capsys) == EXPECTED.read_text()
+    screen = run_init([facts, None, None], monkeypatch, capsys)
+    if os.environ.get("REQUORUM_WRITE_SCREENS"):
+        EXPECTED.write_text(screen)
+    assert screen == EXPECTED.read_text()
 
 
 @pytest.mark.parametrize(

@@ -1,0 +1,98 @@
+"""A run of the whole suite continues where it stopped, and is complete only if nothing is missing."""
+
+import os
+import subprocess
+import sys
+import tarfile
+from datetime import UTC, datetime
+
+import pytest
+
+from tests.releases import PROJECT
+from tests.whole_suite import coverage
+from tests.whole_suite.ledger import Result
+from tests.whole_suite.summary import read_shipped_steps, summarize
+
+SHIPPED = {"runbook": ["10 verdict", "30 fence"], "runbook/statefulset": ["10 verdict", "60 join"]}
+ON_HOSTS, IN_PODS = SHIPPED.values()
+
+
+def run_sitting(directory, source, minutes=""):
+    """Run these tests with the ledger, and return the exit code and the names of those that ran."""
+    (directory / "test_some.py").write_text(f"import os, pytest\n{source}")
+    variables = {
+        "PYTHONPATH": str(PROJECT),
+        "PYTHONDONTWRITEBYTECODE": "1",
+        "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1",
+        "REQUORUM_LEDGER": str(directory / "suite.jsonl"),
+        "REQUORUM_MINUTES": minutes,
+    }
+    command = [sys.executable, "-u", "-m", "pytest", "-p", "tests.whole_suite.plugin", "-v", "--tb=no", "-rN"]
+    done = subprocess.run(
+        command, cwd=directory, env=os.environ | variables, capture_output=True, text=True, timeout=60, check=False
+    )
+    lines = [line for line in done.stdout.splitlines() if line.startswith("test_some.py::test_")]
+    return done.returncode, sorted({line.split()[0].partition("::test_")[2] for line in lines})
+
+
+@pytest.mark.always
+def test_a_later_sitting_runs_only_what_has_not_passed(tmp_path):
+    good = "def test_good(): pass\n"
+    broken = "def test_broken(): assert os.path.exists('repaired')\n"
+    killed = "def test_killed(): os.path.exists('repaired') or os._exit(9)\n"
+    unclean = (
+        "@pytest.fixture\ndef lab():\n    yield\n    assert os.path.exists('repaired')\ndef test_unclean(lab): pass\n"
+    )
+    source = good + broken + unclean + killed
+    assert run_sitting(tmp_path, source, minutes="0") == (0, [])
+    assert run_sitting(tmp_path, source) == (9, ["broken", "good", "killed", "unclean"])
+
+    with (tmp_path / "suite.jsonl").open("a") as ledger:
+        ledger.write('\n{"test": "test_some.py::test_kil')
+    (tmp_path / "repaired").touch()
+    assert run_sitting(tmp_path, source) == (0, ["broken", "killed", "unclean"])
+    assert run_sitting(tmp_path, source) == (0, [])
+
+    edited = source.replace("def test_good(): pass", "def test_good(): assert False")
+    assert run_sitting(tmp_path, edited) == (1, ["good"])
+
+
+def result(test, outcome="passed", entered=()):
+    return Result(test, "", outcome, "the reason", 1, "2027-01-01T00:00:00+00:00", "abc", list(entered), [])
+
+
+def summarize_with(*results):
+    return summarize(["a.py::one", "a.py::two"], {own.test: own for own in results}, SHIPPED)
+
+
+def test_a_complete_suite_may_have_skipped_tests_but_names_them():
+    summary = summarize_with(result("a.py::one", entered=[ON_HOSTS, IN_PODS]), result("a.py::two", "skipped"))
+    assert summary.is_complete
+    assert "    a.py::two: the reason" in summary.lines
+
+
+@pytest.mark.parametrize(
+    ("results", "line"),
+    [
+        ([], "    1 in a.py"),
+        ([result("a.py::two", "failed", [IN_PODS])], "    a.py::two: the reason"),
+        ([result("a.py::two", "failed", [IN_PODS])], "    runbook/statefulset: 60 join"),
+        ([result("a.py::two")], "    runbook/statefulset: 10 verdict"),
+    ],
+    ids=["not-run", "failed", "entered-by-a-failed-test", "entered-only-on-hosts"],
+)
+def test_an_incomplete_suite_names_what_is_missing(results, line):
+    summary = summarize_with(result("a.py::one", entered=[ON_HOSTS]), *results)
+    assert not summary.is_complete
+    assert line in summary.lines
+
+
+def test_the_journal_of_a_real_run_names_shipped_steps(tmp_path):
+    with tarfile.open(PROJECT / "examples/recorded-run.tar.xz") as archive:
+        archive.extractall(tmp_path)
+    measured = coverage.measure([tmp_path], since=datetime(2020, 1, 1, tzinfo=UTC))
+    [entered], [changed] = measured.entered, measured.changed
+    assert {"10 verdict", "51 join"} <= set(entered) <= set(read_shipped_steps()["runbook"])
+    assert "join" in changed
+    assert "verdict" not in changed
+    assert coverage.measure([tmp_path], since=datetime.max.replace(tzinfo=UTC)) == coverage.Coverage()
