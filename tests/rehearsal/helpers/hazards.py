@@ -32,7 +32,7 @@ LOST = ["etcd-1", "etcd-2"]
 """The hosts that are lost in a three-member cluster. etcd-0 survives."""
 
 LATER = 100
-"""The number of keys that `stale_runs` writes after it has stopped etcd-4."""
+"""The number of keys that `stale_member_running` writes after it has stopped etcd-4."""
 
 FAILED_STEP = re.compile(
     r"^The \w+ failed on .+\n  expected: .+\n(?:.*\n)*?  found: .+\n(?:.*\n)*?"
@@ -324,6 +324,11 @@ def partition(lab: Lab, hosts: Iterable[str], others: Iterable[str]) -> None:
     addresses = ", ".join(lab.host(one).address for one in others)
     for host in hosts:
         _filter(lab, host, [f"chain in {{ type filter hook input priority 0; ip saddr {{ {addresses} }} drop; }}"])
+
+
+def remove_firewall(lab: Lab, host: str) -> None:
+    """Remove the rules that `firewall` or `partition` has added."""
+    shell.run(["ip", "netns", "exec", network.namespace(lab.record, lab.host(host)), "nft", "delete table inet hazard"])
 
 
 def _filter(lab: Lab, host: str, chains: Iterable[str]) -> None:
