@@ -1,28 +1,21 @@
-"""A pytest plugin (`-p saboteur`) that kills its own run or cuts a connection at an exact point, or lists all points.
+"""A pytest plugin (`-p saboteur`) that interrupts its own run at a named point. Tests use it through `interruptions.py`.
 
-A point is one command on a host: the step ID, `change` or `read`, and an ordinal. A step's changes and reads are counted
-separately. The plugin runs in the run's own process, between Requorum and the connection, so it hits a point exactly. For
-example, a change is journaled but not yet sent, or is applied but its result is not yet journaled. If a change reads a
-database, the number of commands depends on the layout of its pages, so only the first of several such reads is a point.
+Up to that point, the run is an operator's: hosts work concurrently, changes share commands, and backups are fetched in the
+background. This file is also copied to lab hosts, so it imports nothing from the tests.
 
-REQUORUM_SABOTAGE is JSON: {"record": FILE} or {"point": POINT, "how": HOW, "meet": DIRECTORY}. Where hosts work
-concurrently, ordinals vary. For a kill there, replace "point" with "change", a regular expression that is matched against
-each change's class name, a space and its description. With "step", it is matched only in steps whose ID begins with that
-text. HOW is one of:
+REQUORUM_SABOTAGE is a JSON object. `step`, `change` and `host` name the point, as `interruptions.At` describes. `meet` is a
+directory for the files below. `how` is one of:
 
-- before, after: kill the run before or after the command.
-- cut: close the connection once the host reports that the script is running, before the result is read.
-- meet: wait until DIRECTORY/go exists. The test can act on the host meanwhile, or prepare to act during the script.
+- before, after: kill the run before or after the change.
+- cut: close the connection while the change is running, before its result is read.
+- signal: send the signal with the number `signal` while the change is running. `to` is `group` or `controller`.
+- pause: send no further command until the file `go` exists.
 
-With "point", the hosts of a step run one after another, so that the point also determines the state of the other hosts. Add
-"concurrent" to keep them concurrent, as in an operator's run.
-
-The plugin reports its progress by creating files in DIRECTORY:
+The plugin reports its progress by creating files:
 
 - reached: the run is at the point.
-- begun: the script is running on the host.
-- ended: its result has arrived.
-- cut: the connection was cut. The content says whether the exit code had already arrived.
+- begun: the first command of the change is running on the host.
+- ended: the change has ended, with or without success.
 """
 
 import json
@@ -31,180 +24,247 @@ import re
 import signal
 import threading
 import time
-from collections import Counter
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
 import pytest
 
-from requorum.hosts.recovery.backups.fetch import BackgroundFetch
-from requorum.hosts.recovery.run import Run
 from requorum.plugin.state import current_run
-from requorum.remote import client as sending
+from requorum.remote import client
 from requorum.remote.channel import Marked, SessionLostError
 from requorum.remote.client import Remote
+from requorum.run import executor
 from requorum.run.change import Change
 from requorum.run.executor import Executor
 
-MEET_SECONDS = 120.0
-RUNNING, FINISHED = "while the change ran", "right after the change, its result unread"
-"""The possible contents of the file `cut`."""
-_READS_PAGES = "set -e -o pipefail\ndd if="
+BACKGROUND_FETCH = "background_fetch"
+"""The name that stands in for a step, for the commands of the background fetch."""
+PAUSE_SECONDS = 600
 
-_lock = threading.Lock()
-_seen: Counter[str] = Counter()
-_step = "survey"
-_runs: list[Run] = []
-_changing = threading.local()
-_watched = threading.local()
+_HELD = "saboteur: the command is held"
+_HOLD = f"while echo '{_HELD}'; do sleep 0.05; done; exit 1\n"
+"""Shell code that holds a command until its connection is closed, which makes `echo` fail."""
+
+_thread = threading.local()
 
 
-@pytest.hookimpl(wrapper=True, tryfirst=True)
-def pytest_sessionstart(session: pytest.Session) -> Iterator[None]:
-    _runs[:] = [current_run(session.config)]  # the read-only steps run before the confirmation, within this hook
-    return (yield)
+class Saboteur:
+    """Recognizes the point, and interrupts the run there once."""
 
+    def __init__(self, wanted: dict[str, str]) -> None:
+        unknown = wanted.keys() - {"step", "change", "host", "how", "meet", "signal", "to"}
+        if unknown:
+            raise pytest.UsageError(f"REQUORUM_SABOTAGE has unknown keys: {sorted(unknown)}")
+        self._wanted = wanted
+        self._how = wanted["how"]
+        self._folder = Path(wanted["meet"]) if "meet" in wanted else None
+        self._first_arrival = threading.Lock()
+        self._may_send = threading.Event()
+        self._may_send.set()
+        self._run: Any = None
 
-@pytest.hookimpl(wrapper=True, tryfirst=True)
-def pytest_runtest_call(item: pytest.Item) -> Iterator[None]:
-    global _step
-    _step = item.name
-    try:
+    @pytest.hookimpl(wrapper=True, tryfirst=True)
+    def pytest_sessionstart(self, session: pytest.Session) -> Iterator[None]:
+        self._run = current_run(session.config)  # The read-only steps already run within this hook.
         return (yield)
-    finally:
-        _step = "end"
+
+    def send_changes(self, send: Callable[..., Iterator[bool]], step: str, changes: Sequence[Change]) -> Iterator[bool]:
+        """Apply the changes of one command with `send`, and interrupt that if one of them is the point."""
+        position = self._find_point(step, changes)
+        if position is None or not self._claim():
+            return send(*changes)
+        return self._interrupt_changes(send, list(changes), position)
+
+    def send_command(self, remote: Remote, send: Callable[[], Any]) -> Any:
+        """Send one command, and interrupt it if the point names no change and this is the first command of its step."""
+        self._may_send.wait()
+        if self._wanted.get("change") or not self._is_wanted(self._step_of(remote), remote.name) or not self._claim():
+            return send()
+        with self._interrupting():
+            return send()
+
+    def _find_point(self, step: str, changes: Sequence[Change]) -> int | None:
+        pattern = self._wanted.get("change")
+        if not pattern:
+            return None
+        for position, change in enumerate(changes):
+            if self._is_wanted(step, change.host) and re.match(pattern, f"{type(change).__name__} {change.describe()}"):
+                return position
+        return None
+
+    def _step_of(self, remote: Remote) -> str:
+        """Return the ID of the step that waits for a command. Other work in the background has its own connections."""
+        if threading.current_thread().name == "requorum-fetch":
+            return BACKGROUND_FETCH
+        if self._run is None or remote is not self._run.remotes.get(remote.name):
+            return ""
+        return str(self._run.step_on(remote.name))
+
+    def _is_wanted(self, step_id: str, host: str) -> bool:
+        step, _, step_host = step_id.removeprefix("test_").removesuffix("]").partition("[")
+        if self._wanted.get("step") and step != self._wanted["step"].removeprefix("test_"):
+            return False
+        if not self._wanted.get("host"):
+            return True
+        return any(self._wanted["host"] in (name, name.partition(".")[0]) for name in (host, step_host))
+
+    def _claim(self) -> bool:
+        """Return whether the caller is the first to reach the point, among all threads and workers."""
+        if not self._first_arrival.acquire(blocking=False):
+            return False
+        if self._folder is not None:
+            try:
+                (self._folder / "claimed").touch(exist_ok=False)
+            except FileExistsError:
+                return False
+        return True
+
+    def _interrupt_changes(
+        self, send: Callable[..., Iterator[bool]], changes: list[Any], position: int
+    ) -> Iterator[bool]:
+        """Interrupt a command at the change in this position, so that the host gets exactly that far."""
+        awaited_text = ""
+        if self._how == "after":
+            with self._interrupting():
+                list(send(*changes[: position + 1]))
+        elif position > 0 and self._how == "cut":
+            changes[position] = _Held(changes[position])
+            awaited_text = _HELD
+        elif position > 0 and self._how in ("before", "pause"):
+            yield from send(*changes[:position])
+            changes = changes[position:]
+        results = send(*changes)
+        with self._interrupting(awaited_text):
+            first_result = next(results)  # This sends the whole command.
+        yield first_result
+        yield from results
+
+    @contextmanager
+    def _interrupting(self, awaited_text: str = "") -> Iterator[None]:
+        """Interrupt before, during or after the block, which sends the commands of the point."""
+        if self._how == "pause":
+            self._pause()
+        else:
+            self._report("reached")
+        if self._how == "before":
+            _kill()
+        _thread.trigger = _Trigger(awaited_text, self._interrupt_command)
+        try:
+            yield
+        finally:
+            _thread.trigger = None
+            self._report("ended")
+        if self._how == "after":
+            _kill()
+
+    def _interrupt_command(self, session: Any) -> None:
+        self._report("begun")
+        if self._how == "cut":
+            session.channel.get_transport().close()
+            # The result of a short command may have arrived already. It is discarded.
+            raise SessionLostError("the connection was cut before the result was read")
+        if self._how == "signal":
+            send_signal = os.killpg if self._wanted["to"] == "group" else os.kill
+            send_signal(os.getpgid(0), int(self._wanted["signal"]))  # The controller leads the process group.
+
+    def _pause(self) -> None:
+        assert self._folder is not None
+        self._may_send.clear()
+        self._report("reached")
+        deadline = time.monotonic() + PAUSE_SECONDS
+        try:
+            while not (self._folder / "go").exists():
+                if time.monotonic() > deadline:
+                    raise TimeoutError(f"the test did not create {self._folder}/go")
+                time.sleep(0.005)
+        finally:
+            self._may_send.set()
+
+    def _report(self, name: str) -> None:
+        if self._folder is not None:
+            (self._folder / name).touch()
+
+
+class _Held:
+    """A change of a shared command, before which the host waits until the connection is closed."""
+
+    def __init__(self, change: Any) -> None:
+        self._change = change
+
+    def script(self) -> str:
+        return _HOLD + str(self._change.script())
+
+    def __getattr__(self, name: str) -> Any:
+        return getattr(self._change, name)
+
+
+class _Trigger:
+    """Calls `act` with the session once, when a script is running on its host and has printed `text`."""
+
+    def __init__(self, text: str, act: Callable[[Any], None]) -> None:
+        self._text = text.encode()
+        self._act = act
+        self._output = b""
+        self._has_fired = False
+
+    def notice(self, session: Any, data: bytes, *, is_running: bool) -> None:
+        if self._has_fired:
+            return
+        self._output += data
+        if is_running and self._text in self._output:
+            self._has_fired = True
+            self._act(session)
+
+
+class _WatchedOutput:
+    """The standard output of a command, which a trigger reads too."""
+
+    def __init__(self, sink: Marked, session: Any, trigger: _Trigger) -> None:
+        self._sink = sink
+        self._session = session
+        self._trigger = trigger
+
+    def write(self, data: bytes) -> None:
+        self._sink.write(data)
+        self._trigger.notice(self._session, data, is_running=self._sink.began)
+
+
+def _kill() -> None:
+    os.kill(os.getpid(), signal.SIGKILL)
 
 
 @pytest.hookimpl(tryfirst=True)
 def pytest_configure(config: pytest.Config) -> None:
-    wanted = json.loads(os.environ["REQUORUM_SABOTAGE"])
-    if "point" in wanted and "concurrent" not in wanted and config.getoption("numprocesses", None) is None:
-        config.option.numprocesses = 0
-    apply_change, attempt, execute = Executor._execute, Remote._attempt, sending.execute
+    """Put the saboteur between the executor and its changes, and between a `Remote` and its connection."""
+    saboteur = Saboteur(json.loads(os.environ["REQUORUM_SABOTAGE"]))
+    config.pluginmanager.register(saboteur)
+    real_execute_changes = Executor._execute
+    real_send = executor._send
+    real_attempt = Remote._attempt
+    real_execute_command = client.execute
 
-    def flagged(self: Executor, change: Change) -> None:
-        with _flag_as_change(change):
-            apply_change(self, change)
+    def execute_changes(self: Executor, *changes: Change) -> None:
+        _thread.step = self._step
+        real_execute_changes(self, *changes)
 
-    def sabotaged(self: Remote, call: Any, *sinks: Any) -> Any:
-        if _is_further_page_read(call):
-            return attempt(self, call, *sinks)
-        return _sabotaged(wanted, self, lambda: attempt(self, call, *sinks))
+    def send(shell: Any, first: Change, later: Sequence[Change]) -> Iterator[bool]:
+        def send_together(*changes: Change) -> Iterator[bool]:
+            return real_send(shell, changes[0], changes[1:])
 
-    def executed(session: Any, *arguments: Any, stdout: Marked, **options: Any) -> int:
-        watch = getattr(_watched, "watch", None)
-        channel = getattr(session, "channel", session)  # a release passes paramiko's channel itself
-        sink = stdout if watch is None else _Watched(stdout, lambda: watch(channel))
-        return execute(session, *arguments, stdout=sink, **options)
+        return saboteur.send_changes(send_together, _thread.step, [first, *later])
 
-    BackgroundFetch.start = lambda self: None  # its commands would belong to no point; step 78 fetches instead
-    # A fault can hit between two changes of one command. Only separate commands let a test choose that moment.
-    Executor.apply_together = Executor.apply
-    Executor._execute = flagged
-    Remote._attempt = sabotaged
-    sending.execute = executed
+    def attempt(self: Remote, *arguments: Any) -> Any:
+        return saboteur.send_command(self, lambda: real_attempt(self, *arguments))
 
+    def execute_command(session: Any, *arguments: Any, stdout: Any, **options: Any) -> int:
+        trigger = getattr(_thread, "trigger", None)
+        if trigger is not None and isinstance(stdout, Marked):
+            stdout = _WatchedOutput(stdout, session, trigger)
+        return real_execute_command(session, *arguments, stdout=stdout, **options)
 
-@contextmanager
-def _flag_as_change(change: Change) -> Iterator[None]:
-    _changing.now = f"{type(change).__name__} {change.describe()}"
-    try:
-        yield
-    finally:
-        _changing.now = ""
-
-
-def _is_further_page_read(call: Any) -> bool:
-    """Return whether this command and the one before it both read pages of a database, as part of a change."""
-    was_reading = getattr(_changing, "reads_pages", False)
-    _changing.reads_pages = bool(getattr(_changing, "now", "")) and getattr(call, "shown", "").startswith(_READS_PAGES)
-    return was_reading and _changing.reads_pages
-
-
-def _sabotaged(wanted: dict[str, str], remote: Remote, proceed: Callable[[], Any]) -> Any:
-    change = getattr(_changing, "now", "")
-    kind = "change" if change else "read"
-    step = _step_of(remote)
-    with _lock:
-        _seen[f"{step} {kind}"] += 1
-        point = f"{step} {kind} {_seen[f'{step} {kind}']}"
-    if "record" in wanted:
-        with open(wanted["record"], "a", encoding="utf-8") as stream:
-            stream.write(f"{point} {remote.name} {change.partition(' ')[0]}".rstrip() + "\n")
-    is_wanted_change = (
-        "change" in wanted and re.match(wanted["change"], change) and step.startswith(wanted.get("step", ""))
-    )
-    if point != wanted.get("point") and not is_wanted_change:
-        return proceed()
-    return _at_the_point(wanted["how"], Path(wanted["meet"]) if "meet" in wanted else None, proceed)
-
-
-def _step_of(remote: Remote) -> str:
-    """Return the step of a command. pytest knows only the first host of a step whose hosts run concurrently."""
-    return _runs[0].step_on(remote.name) or _step if _runs else _step
-
-
-def _at_the_point(how: str, folder: Path | None, proceed: Callable[[], Any]) -> Any:
-    _write_signal(folder, "reached")
-    if how == "before":
-        os.kill(os.getpid(), signal.SIGKILL)
-    elif how == "meet":
-        assert folder is not None
-        _wait_for_go(folder)
-    with _watching(_cut(folder) if how == "cut" else lambda channel: _write_signal(folder, "begun")):
-        try:
-            result = proceed()
-        finally:
-            _write_signal(folder, "ended")
-    if how == "after":
-        os.kill(os.getpid(), signal.SIGKILL)
-    return result
-
-
-def _write_signal(folder: Path | None, name: str, text: str = "") -> None:
-    if folder is not None:
-        (folder / name).write_text(text, encoding="utf-8")
-
-
-@contextmanager
-def _watching(watch: Callable[[Any], None]) -> Iterator[None]:
-    """Call `watch` with the channel whenever a command of this thread starts running on its host."""
-    _watched.watch = watch
-    try:
-        yield
-    finally:
-        _watched.watch = None
-
-
-class _Watched:
-    """An output sink that calls `begun` once, when the host signals that the script is running."""
-
-    def __init__(self, sink: Marked, begun: Callable[[], None]) -> None:
-        self._sink, self._begun, self._has_notified = sink, begun, False
-
-    def write(self, data: bytes) -> None:
-        self._sink.write(data)
-        if self._sink.began and not self._has_notified:
-            self._has_notified = True
-            self._begun()
-
-
-def _cut(folder: Path | None) -> Callable[[Any], None]:
-    def cut(channel: Any) -> None:
-        channel.get_transport().close()  # nothing more arrives from the host
-        has_finished = channel.exit_status >= 0
-        _write_signal(folder, "cut", FINISHED if has_finished else RUNNING)
-        if has_finished:  # discard a result that arrived before the cut, or this would be an undisturbed run
-            raise SessionLostError("the connection was cut before the result was read")
-
-    return cut
-
-
-def _wait_for_go(folder: Path) -> None:
-    end = time.monotonic() + MEET_SECONDS
-    while not (folder / "go").exists():
-        if time.monotonic() > end:
-            raise TimeoutError(f"the test did not create {folder}/go")
-        time.sleep(0.005)
+    Executor._execute = execute_changes
+    executor._send = send
+    Remote._attempt = attempt
+    client.execute = execute_command
