@@ -1,30 +1,25 @@
 """Give a lab an Ansible inventory, and read it back."""
 
 import os
+from collections.abc import Sequence
 from pathlib import Path
 
 from lab import Lab
+from lab.spec import Host
 from tests.ansible_core import Ansible, assert_left
 from tests.rehearsal.helpers.runbook_runs import declared_lost, reports_of
-
-LOST = ["etcd-0", "etcd-1"]
-SURVIVOR = "etcd-2.example.com"
-LOST_NAMES = {"etcd-0.example.com", "etcd-1.example.com"}
 
 
 class Inventories:
     """Requorum's inventory of a lab, and the Ansible inventory that it refers to."""
 
-    def __init__(self, lab: Lab, folder: Path, name: str, content: bytes, *, lost: bool = False) -> None:
+    def __init__(self, lab: Lab, folder: Path, name: str, content: bytes, *, lost: Sequence[str] = ()) -> None:
         self.ansible, self.content = folder / name, content
         self.ansible.write_bytes(content)
         self.ansible.chmod(0o640)
         self.before = Ansible(self.ansible)
         self.requorum = folder / "ours.yaml"
-        if lost:
-            declared_lost(lab, LOST, self.requorum)
-        else:
-            self.requorum.write_text(lab.inventory_path.read_text(encoding="utf-8"), encoding="utf-8")
+        declared_lost(lab, lost, self.requorum)
         with self.requorum.open("a", encoding="utf-8") as file:
             file.write(f"ansible_inventory: {self.ansible}\n")
         self.record = reports_of(lab) / lab.record.spec.name / "ansible-inventory.json"
@@ -36,7 +31,8 @@ class Inventories:
         assert not [one for one in self.ansible.parent.iterdir() if "requorum" in one.name]
         assert not self.record.exists()
 
-    def assert_survivor_alone(self) -> None:
+    def assert_lists_only(self, survivor: Host) -> None:
+        """Assert that Ansible finds only this host in [etcd], and everything else as it was."""
         after = Ansible(self.ansible)
-        assert after.direct["etcd"] == [SURVIVOR]
-        assert_left(self.before, after, LOST_NAMES)
+        assert after.direct["etcd"] == [survivor.name]
+        assert_left(self.before, after, set(self.before.direct["etcd"]) - {survivor.name})

@@ -64,8 +64,8 @@ class Console:
         _copy(lab, host, PROJECT, f"{PREFIX}/source", *source)
         _copy(lab, host, Path(__file__).parent, f"{PREFIX}/packages", "saboteur.py")
 
-    def run(self, arguments: str, *says: str, exit: int = 0, kill_after: str = "") -> None:
-        """Run `requorum ARGUMENTS` in the user's home directory, and check its exit code and output."""
+    def run(self, arguments: str, *values: str, exit: int = 0, kill_after: str = "") -> None:
+        """Run `requorum ARGUMENTS` in the user's home directory, and check its exit code and that it prints these values."""
         variables = self.variables | {
             "PYTHONHOME": PREFIX,
             "PYTHONPATH": f"{PREFIX}/source:{PREFIX}/packages",
@@ -79,5 +79,5 @@ class Console:
         done = self._lab.run(self._host, line, check=False, timeout=300)
         print(f"$ requorum {arguments}\n{done.stdout}{done.stderr}")
         assert done.returncode == exit
-        for phrase in says:
-            assert phrase in " ".join(done.stdout.split())
+        for value in values:
+            assert value in " ".join(done.stdout.split())

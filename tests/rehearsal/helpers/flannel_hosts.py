@@ -3,17 +3,9 @@
 from collections.abc import Iterable
 
 from lab import Lab, flannel
-from lab.parallel import in_parallel
 from lab.spec import Host
-from tests.rehearsal.helpers.runbook_runs import chance
 
-LIST_STATE_FILES = "ls -I restored.json /var/lib/requorum 2>/dev/null || true"  # the record of a bump stays
 FLANNEL_START_TIME = f"systemctl show {flannel.UNIT} -p ExecMainStartTimestampMonotonic --value"
-
-
-def lost_hosts(lab: Lab) -> list[str]:
-    short = [host.short for host in lab.hosts]
-    return sorted(chance("lost with Flannel", len(short)).sample(short, 2))
 
 
 def flannel_checksums(lab: Lab) -> dict[str, str]:
@@ -31,10 +23,6 @@ def running_endpoints(lab: Lab, host: Host) -> str:
     """Return the endpoints argument of the running flanneld."""
     script = f"tr '\\0' '\\n' < /proc/$(systemctl show {flannel.UNIT} -p MainPID --value)/cmdline | grep endpoints"
     return lab.run(host, script).stdout.strip()
-
-
-def state_files(lab: Lab) -> list[str]:
-    return in_parallel(lambda host: lab.run(host, LIST_STATE_FILES).stdout, lab.hosts)
 
 
 def assert_flannel_serves(lab: Lab, hosts: Iterable[Host], before: dict[str, str], members: Iterable[Host]) -> None:

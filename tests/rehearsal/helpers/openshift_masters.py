@@ -1,11 +1,19 @@
 """Read and judge the fake OpenShift masters of a lab."""
 
 import json
+from collections.abc import Iterable
 
 from lab import Lab, masters
 from lab.spec import Host
 
-LIST_STATE_FILES = "ls -I restored.json /var/lib/requorum 2>/dev/null || true"  # the record of a bump stays
+
+def list_state_files(lab: Lab, hosts: Iterable[Host]) -> list[str]:
+    """Return what a recovery keeps on these hosts, as `host: file`. The record of a bump stays, so it is left out."""
+    files = []
+    for host in hosts:
+        names = lab.run(host, "ls -I restored.json /var/lib/requorum 2>/dev/null || true").stdout.split()
+        files += [f"{host.short}: {name}" for name in names]
+    return files
 
 
 def config_checksums(lab: Lab) -> dict[str, str]:

@@ -1,7 +1,6 @@
 """Run Debian's Patroni and PostgreSQL on a lab's hosts, each with a client that keeps trying to commit rows there."""
 
-from collections.abc import Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from itertools import combinations, groupby
 
 import yaml
@@ -33,28 +32,18 @@ with open("{_ATTEMPTS}", "a", buffering=1) as log:
             print(row, "refused", file=log)
         time.sleep(0.2)
 """
-_SOURCE_PORT = 5433
-_START_SOURCE = f"""set -e
-cd /var/lib/postgresql
-programs=$(echo /usr/lib/postgresql/*/bin)
-runuser -u postgres -- $programs/initdb --no-sync --no-locale --auth=trust --username=postgres source
-printf 'host %s all samenet trust\\n' all replication >> source/pg_hba.conf
-systemd-run --unit=source --uid=postgres $programs/postgres -D $PWD/source -p {_SOURCE_PORT} -h 0.0.0.0 -c shared_buffers=16MB
-"""
 
 
-def _settings(
-    lab: Lab, host: Host, programs: str, store: str, login: Mapping[str, str], dynamic: dict[str, object]
-) -> str:
+def _settings(lab: Lab, host: Host, programs: str, store: str) -> str:
     rules = ["local all all trust", "host all all samenet trust", "host replication all samenet trust"]
     postgresql = {"use_pg_rewind": True, "pg_hba": rules, "parameters": {"shared_buffers": "16MB"}}
     settings = {
         "scope": "orders",
         "name": host.short,
         "restapi": {"listen": f"{host.address}:8008", "connect_address": f"{host.address}:8008"},
-        store: {"hosts": [f"{one.address}:2379" for one in lab.hosts], **login},
+        store: {"hosts": [f"{one.address}:2379" for one in lab.hosts]},
         "bootstrap": {
-            "dcs": {"ttl": 20, "loop_wait": 2, "retry_timeout": 6, "postgresql": postgresql, **dynamic},
+            "dcs": {"ttl": 20, "loop_wait": 2, "retry_timeout": 6, "postgresql": postgresql},
             "initdb": ["no-sync"],
         },
         "postgresql": {
@@ -77,18 +66,16 @@ class Patroni:
     lab: Lab
     store: str = "etcd3"
     """The section of Patroni's settings. `etcd` is the v2 API."""
-    login: Mapping[str, str] = field(default_factory=dict)
-    """Patroni's `username` and `password` for etcd."""
 
     @property
     def nodes(self) -> list[str]:
         """The names of all nodes."""
         return [host.short for host in self.lab.hosts]
 
-    def _start_first(self, leader: str, **dynamic: object) -> None:
+    def _start_first(self, leader: str) -> None:
         def configure(host: Host) -> None:
             programs = self.lab.run(host, "systemctl stop 'postgresql*' && echo /usr/lib/postgresql/*/bin").stdout
-            settings = _settings(self.lab, host, programs.strip(), self.store, self.login, dynamic)
+            settings = _settings(self.lab, host, programs.strip(), self.store)
             put(self.lab, host.short, "/etc/patroni/config.yml", settings)
             put(self.lab, host.short, "/opt/client.py", _CLIENT)
             self.lab.run(host, "systemd-run --unit=client --uid=postgres python3 /opt/client.py")
@@ -104,39 +91,20 @@ class Patroni:
         self.systemctl("start", *self.nodes)
         assert self.wait_complete() == primary
 
-    def bootstrap_standby(self) -> None:
-        """Create a standby cluster. The first host has its leader, and the plain PostgreSQL that is its source."""
-        first = self.lab.hosts[0]
-        self.lab.run(first, _START_SOURCE)
-        wait.until(lambda: self.sql(first.short, "select 1", _SOURCE_PORT) == ["1"], "the source runs", 60, every=0.5)
-        self.sql(
-            first.short, "create role replicator login replication; create table written (id bigint)", _SOURCE_PORT
-        )
-        self._start_first(first.short, ttl=60, standby_cluster={"host": str(first.address), "port": _SOURCE_PORT})
-        self.systemctl("start", *self.nodes)
-        self.replicate(1)
-
-    def replicate(self, row: int) -> None:
-        """Write a row to a standby cluster's source, and wait until every node has it."""
-        self.sql(self.nodes[0], f"insert into written values ({row})", _SOURCE_PORT)
-        query = f"select id from written where id = {row}"
-        wait.until(lambda: all(self.sql(node, query) for node in self.nodes), "every node has the row", 120, every=1)
-
     def systemctl(self, verb: str, *nodes: str) -> None:
         """Start, stop or restart Patroni, and PostgreSQL with it."""
         in_parallel(lambda node: self.lab.run(node, f"systemctl {verb} patroni"), nodes)
 
-    def sql(self, node: str, statement: str, port: int = 5432) -> list[str]:
+    def sql(self, node: str, statement: str) -> list[str]:
         """Return the rows of a statement; none if it fails."""
-        return self.lab.run(node, f"psql -U postgres -p {port} -qAt", stdin=statement, check=False).stdout.splitlines()
+        return self.lab.run(node, "psql -U postgres -qAt", stdin=statement, check=False).stdout.splitlines()
 
     def leader(self) -> str:
         """Return the node that the leader key names, as the first member has it."""
         if self.store == "etcd":
             return self.lab.run(self.nodes[0], f"ETCDCTL_API=2 etcdctl get {LEADER_KEY}", check=False).stdout.strip()
-        user = ["--user", "{username}:{password}".format_map(self.login)] if self.login else []
         read = ["get", LEADER_KEY, "--print-value-only", "--consistency=s"]
-        return self.lab.etcdctl(self.nodes[0], *user, *read).stdout.strip()
+        return self.lab.etcdctl(self.nodes[0], *read).stdout.strip()
 
     def value(self, name: str) -> str:
         """Return one of the cluster's v3 keys, as the last member has it."""

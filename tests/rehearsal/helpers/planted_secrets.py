@@ -77,11 +77,11 @@ def etcd_group(lab: Lab, secret: Planted) -> str:
     return f"[etcd]\n{hosts}# {secret['inicomment']}\n[etcd:vars]\nseason={secret['vars']}\n"
 
 
-def run_and_search(lab: Lab, secret: Planted, inventory: Path, *arguments: str, exit: int | None = 0) -> Done:
+def run_and_search(lab: Lab, secret: Planted, inventory: Path, *arguments: str, exit: int = 0) -> Done:
     """Run, and assert that no secret is in the output, the JUnit file or the run's directory."""
     junit = inventory.with_name("junit.xml")
     done = run(lab, *arguments, f"--junit-xml={junit}", inventory=inventory)
-    assert exit in (None, done.exit), done.output
+    assert done.exit == exit, done.output
     assert done.folder is not None
     values = list(secret.values())
     found = leaks(done.output, values) + leaks(junit.read_bytes() if junit.exists() else b"", values)
@@ -98,8 +98,7 @@ def assert_recovery_leaks_nothing(lab: Lab, secret: Planted, inventory: Path) ->
     assert f"\n+ETCD_INITIAL_CLUSTER={first.name}=" in diffs
     assert "\n COLOUR=[redacted]" in diffs
     assert f"\n-{second.name} mood=[redacted]" in diffs
-    if lab.record.spec.topology != "container":
-        assert f"- https://{second.name}:2379" in diffs
+    assert f"- https://{second.name}:2379" in diffs
     backup = done.copies
     assert [path for path in (backup, *backup.rglob("*/")) if path.is_dir() and path.stat().st_mode & 0o077] == []
     assert any(secret["vars"].encode() in path.read_bytes() for path in backup.rglob("*") if path.is_file())

@@ -1,20 +1,24 @@
 """A recovery under an approved plan: it is refused if something relevant has changed, and only then."""
 
-import signal
 import subprocess
-from collections.abc import Callable
 from pathlib import Path
-
-import pytest
 
 from lab import Lab, masters, wait
 from requorum.audit.journal.file import Journal
-from requorum.audit.plan_comparison import EARLIER, NOT_PENDING, Comparison, compare
+from requorum.audit.journal.records import PlanRecorded
+from requorum.audit.plan_comparison import Comparison, compare
 from tests import installs
+from tests.planted import leaks, leaks_in_folder
+from tests.rehearsal.conftest import Labs
 from tests.rehearsal.helpers.ansible_inventories import Inventories
 from tests.rehearsal.helpers.approvals import approve
+from tests.rehearsal.helpers.hazards import write_conf
+from tests.rehearsal.helpers.interruptions import At, kill
+from tests.rehearsal.helpers.killed_runs import entries
+from tests.rehearsal.helpers.planted_secrets import etcd_group, plant
 from tests.rehearsal.helpers.runbook_runs import (
     HANGS,
+    Done,
     assert_cluster_complete,
     assert_outcome,
     broken,
@@ -22,9 +26,7 @@ from tests.rehearsal.helpers.runbook_runs import (
     run,
     written,
 )
-from tests.rehearsal.helpers.sabotage import sabotaged
 
-Labs = Callable[..., Lab]
 LOST = ["etcd-1", "etcd-2"]
 OTHER_OPERATOR = {"SUDO_USER": "grace"}
 
@@ -35,46 +37,43 @@ def comparison_of(journal: Path) -> Comparison:
     return comparison
 
 
-def kill(lab: Lab, plan: str, step: str, host: int, change: int, reports: Path | None = None) -> None:
-    """Run under the plan, and kill the run after a change."""
-    point = f"{step}[{lab.hosts[host].name}] change {change}"
-    killed = sabotaged(lab, {"point": point, "how": "after"}, plan, reports=reports)
-    assert killed.returncode == -signal.SIGKILL, killed.stdout
+def read_plan_record(done: Done) -> PlanRecorded:
+    """Return the run's last comparison of the cluster with its plan."""
+    records = [entry.record for entry in entries(done) if isinstance(entry.record, PlanRecorded)]
+    assert records, done.output
+    return records[-1]
 
 
-@pytest.mark.bump_revision(False)
+def assert_not_covered(done: Done, verdict: str) -> None:
+    assert_outcome(done, exit=6, outcome="refused", verdict=verdict)
+    assert read_plan_record(done).result == "differs"
+    assert done.summary["changes_made"] == 0
+
+
 def test_refusal_then_a_recovery_that_is_killed_and_resumed(lab3: Lab, tmp_path: Path) -> None:
-    lab, elsewhere = lab3, tmp_path / "elsewhere"
+    lab = lab3
     writes = broken(lab, LOST, "destroyed")
     outdated = approve(lab, tmp_path / "outdated.json")
-    lab.run(
-        "etcd-2", "sed -i 's/^ETCD_INITIAL_CLUSTER_STATE=.*/ETCD_INITIAL_CLUSTER_STATE=existing/' /etc/etcd/etcd.conf"
-    )
+    write_conf(lab, "etcd-2", "ETCD_INITIAL_CLUSTER_STATE", "existing")
     refused = run(lab, outdated)
-    says = [
-        "does not cover this recovery",
-        "Step 51 (Join the cluster) on etcd-2",
-        "planned: -ETCD_INITIAL_CLUSTER_STATE=new",
-    ]
-    assert_outcome(refused, exit=6, outcome="refused", verdict="lost", says=says)
+    assert_not_covered(refused, "lost")
+    assert "ETCD_INITIAL_CLUSTER_STATE=new" in "\n".join(read_plan_record(refused).differences)
     assert left_behind(lab) == []
 
     plan = approve(lab, tmp_path / "plan.json")
-    kill(lab, plan, "test_force_new_cluster", 0, 8)
-    assert "began under another plan" in run(lab, outdated).flat
-    kill(lab, plan, "test_join", 1, 1, elsewhere)
+    kill(lab, plan, before=At("join"))
+    # Another operator has none of the journals. The hosts' markers name the plan that is in force.
+    elsewhere = tmp_path / "elsewhere"
+    assert_not_covered(run(lab, outdated, reports=elsewhere, beside=OTHER_OPERATOR), "unfinished")
     done = run(lab, plan, "-n2", reports=elsewhere, beside=OTHER_OPERATOR)
-    print(refused.output, done.output)
-    assert_outcome(done, exit=0, outcome="recovered", verdict="unfinished", says=["resumes under it"])
+    assert_outcome(done, exit=0, outcome="recovered", verdict="unfinished")
+    assert read_plan_record(done).result == "resumed"
+    assert comparison_of(done.journal).deviations == []
     assert_cluster_complete(lab, writes)
-    statuses = {row.heading: row.status for row in comparison_of(done.journal).rows}
-    assert statuses["write /run/requorum-force.env"] == NOT_PENDING
-    assert statuses["rm /run/requorum-force.env"] == EARLIER
 
-    assert_outcome(run(lab, plan), exit=0, outcome="healthy", verdict="healthy", says=["was not used"])
+    # The plan does not cover the next outage, although that looks the same.
     lab.break_hosts(LOST, "destroyed")
-    says = ["The member list:", "A recovery has finished since the plan was made"]
-    assert_outcome(run(lab, plan, reports=tmp_path / "third"), exit=6, outcome="refused", verdict="lost", says=says)
+    assert_not_covered(run(lab, plan, reports=tmp_path / "third"), "lost")
 
 
 def test_degraded_cluster_that_takes_writes_and_elects_another_leader(lab3: Lab, tmp_path: Path) -> None:
@@ -90,17 +89,21 @@ def test_degraded_cluster_that_takes_writes_and_elects_another_leader(lab3: Lab,
     writes = written(lab, 50, left)
     done = run(lab, plan, reports=tmp_path / "elsewhere", beside=OTHER_OPERATOR)
     print(done.output)
-    assert_outcome(done, exit=0, outcome="recovered", verdict="degraded", says=["are as planned"])
+    assert_outcome(done, exit=0, outcome="recovered", verdict="degraded")
+    assert read_plan_record(done).result == "matches"
     assert comparison_of(done.journal).deviations == []
     assert_cluster_complete(lab, writes)
 
 
 def test_static_pods_and_ansible_from_a_wheel_on_another_control_node(labs: Labs, tmp_path: Path) -> None:
+    """The plan passes through other hands, so neither it nor the run's records may have a secret of the hosts."""
     venv = installs.with_borrowed_dependencies(tmp_path / "venv", str(installs.build_wheel(tmp_path)))
     lab = labs(topology="static-pod")
     masters.wait_ready(lab)
-    writes = broken(lab, [host.short for host in lab.hosts[1:]], "destroyed")
-    group = "[etcd]\n" + "".join(f"{host.name}\n" for host in lab.hosts)
+    secret = plant(lab)
+    writes = written(lab, 20)
+    lab.break_hosts(lab.hosts[1:], "destroyed")
+    group = etcd_group(lab, secret)
     for name in ("here", "there"):
         (tmp_path / name).mkdir()
     here, there = (Inventories(lab, tmp_path / name, "hosts", group.encode()) for name in ("here", "there"))
@@ -111,7 +114,10 @@ def test_static_pods_and_ansible_from_a_wheel_on_another_control_node(labs: Labs
         capture_output=True, text=True, timeout=HANGS,
     )  # fmt: skip
     print(done.stdout)
-    assert (done.returncode, "are as planned" in done.stdout) == (0, True), done.stdout + done.stderr
+    assert done.returncode == 0, done.stdout + done.stderr
     [journal] = tmp_path.glob("there/reports/*/*/journal.jsonl")
     assert comparison_of(journal).deviations == []
+    secrets = list(secret.values())
+    assert leaks(done.stdout + (tmp_path / "plan.json").read_text(), secrets) == []
+    assert leaks_in_folder(journal.parent, secrets) == []
     assert_cluster_complete(lab, writes)

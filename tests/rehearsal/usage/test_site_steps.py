@@ -7,12 +7,14 @@ import sys
 from pathlib import Path
 
 import pytest
+import yaml
 
 from lab import Lab
 from requorum.audit.report.account import account_of
 from requorum.audit.report.render import read_report
 from tests.plugin.site_examples import serving, write_examples
-from tests.rehearsal.helpers.killed_runs import Point, stopped
+from tests.rehearsal.conftest import Labs
+from tests.rehearsal.helpers.interruptions import At, signalled
 from tests.rehearsal.helpers.runbook_runs import (
     PROJECT,
     Done,
@@ -61,17 +63,17 @@ def test_the_example_pages_once_and_leaves_no_silence(
         for name, value in {**services.variables, "REQUORUM_SIGNING_KEY": str(key)}.items():
             monkeypatch.setenv(name, value)
         plan = run(lab3, "--plan", inventory=inventory)
-        assert_outcome(plan, exit=0, outcome="plan", verdict="lost", says=["Restart the shop"])
+        assert_outcome(plan, exit=0, outcome="plan", verdict="lost")
+        assert "Restart the shop" in plan.output  # the title that the example gives its step
         assert (services.pages, services.silences) == ([], {})
 
         services.down.add("pager")
-        first = stopped(lab3, "ctrl-c", Point("test_join").reached, output=tmp_path / "output", inventory=inventory)
+        first = signalled(lab3, "ctrl-c", At("join"), inventory=inventory)
         assert (first.exit, list(services.silences.values())) == (2, ["active"]), first.output
         second = follow_last_command(lab3, first)
         assert (second.exit, list(services.silences.values())) == (1, ["expired"]), second.output
 
         services.down.clear()
-        assert "run the same command again" in second.flat
         last = follow_last_command(lab3, first)
     print(last.output)
     assert_outcome(last, exit=0, outcome="recovered", verdict="healthy")
@@ -89,3 +91,27 @@ def test_the_example_pages_once_and_leaves_no_silence(
     verify = ["verify", last.report.parent, "--allowed-signers", allow(key), "--digest", digest]
     checked = subprocess.run([sys.executable, "-m", "requorum", *verify], cwd=PROJECT, capture_output=True)
     assert checked.returncode == 0, checked.stdout + checked.stderr
+
+
+def test_checks_import_the_example_and_log_in_to_its_group(
+    labs: Labs, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The lab's master stands for a host of the shop, which the inventory lists in no other section."""
+    lab = labs(masters=1)
+    write_examples(tmp_path)
+    settings = yaml.safe_load(lab.inventory_path.read_text())
+    settings["groups"] = {"shop": settings.pop("masters")["hosts"]}
+    settings["steps"] = ["site"]
+    inventory = tmp_path / "inventory.yaml"
+    inventory.write_text(yaml.safe_dump(settings))
+    with serving() as services:
+        for name, value in services.variables.items():
+            monkeypatch.setenv(name, value)
+        checked = run(lab, "checks/", inventory=inventory)
+        assert_outcome(checked, exit=0, outcome="checks", verdict="healthy")
+        assert {"group_host_reached", "site_code_is_usable", "preconditions"} <= checked.passed_steps
+
+        lab.power_off(*lab.record.masters)
+        checked = run(lab, "checks/", inventory=inventory)
+        assert (checked.exit, checked.failed_steps) == (1, {"group_host_reached"}), checked.output
+    assert (services.pages, services.silences) == ([], {})

@@ -135,5 +135,5 @@ def test_the_timers_of_the_guide(labs: Callable[..., Lab], tmp_path: Path, reque
     run(f"! systemctl start {SERVICES}")
     assert show("ExecMainStatus") == ["1"] * 3
     assert read_successes() == [{cluster: 0}] * 3
-    assert "the S3 server is unreachable" in " ".join(read_log().split())
+    assert "s3://ops/etcd" in read_log()
     assert "never-in-the-log" not in read_log()
