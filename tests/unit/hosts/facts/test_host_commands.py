@@ -172,6 +172,15 @@ def test_data_moved_aside_by_a_recovery_is_listed(tmp_path: Path) -> None:
     assert surveyed(tmp_path, "").data_aside == frozenset()
 
 
+def test_data_directory_without_permissions_is_an_ownership_problem(tmp_path: Path) -> None:
+    data = tmp_path / "data"
+    data.mkdir(mode=0o000)
+    unit = f"User={getpass.getuser()}; echo LoadState=loaded"
+    wrong_owner = surveyed(tmp_path, f"ETCD_DATA_DIR={data}\n", unit=unit).wrong_owner
+    data.chmod(0o700)
+    assert wrong_owner == str(data)
+
+
 def test_temporary_wal_file_is_not_an_ownership_problem(tmp_path: Path) -> None:
     """It is created by root and handed to etcd's user last. The next run recreates it."""
     (tmp_path / "data/member/wal").mkdir(parents=True)

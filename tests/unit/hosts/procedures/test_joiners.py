@@ -3,6 +3,7 @@
 import os
 from contextlib import nullcontext
 from dataclasses import replace
+from datetime import timedelta
 
 import pytest
 
@@ -30,6 +31,7 @@ from requorum.run.performance.findings import Performance
 from requorum.run.verdict import Verdict
 from tests.unit.builders import (
     STOPPED,
+    conf,
     emptied,
     healthy,
     inventory,
@@ -44,6 +46,7 @@ from tests.unit.builders import (
     unreachable,
 )
 from tests.unit.hosts.procedures.restore.restores import SNAPSHOT
+from tests.unit.made_certificates import CONF, NOW, certificate, files
 
 OBSTACLES = {
     "etcd-version-mismatch": {"etcd_version": "3.5.16"},
@@ -51,6 +54,7 @@ OBSTACLES = {
     "data-no-space": {"data_free": 0},
     "clock-skew": {"clock": 1_700_000_600.0},
     "backup-no-space": {"backup_free": 0},
+    "backup-inside-data": {"backup_inside": "/var/lib/etcd"},
     "path-not-writable": {"unwritable": ("/backup",)},
     "programs-missing": {"missing": ("tar",)},
     "port-in-use": {"ports": frozenset({2380}), "listeners": (Listener(2380, 7, "nginx"),)},
@@ -97,6 +101,18 @@ def test_the_outage_ends_and_the_host_is_only_fenced(examine, code, others, verd
     assert {(one.code, one.host) for one in found.left_out} == {(code, name(2))}
     assert (run.hosts(Role.FINAL_MEMBERS), name(2) in run.hosts(Role.OTHERS)) == (names(0, 1), True)
     assert remaining(run, 2) == []
+
+
+def test_a_host_whose_certificate_has_expired_is_left_out_if_no_ca_can_renew_it(examine):
+    expired = files(certificate("leaf", names=["10.0.0.12"], begins=NOW - timedelta(days=9), days=8))
+    urls = {
+        "ETCD_INITIAL_ADVERTISE_PEER_URLS": "https://10.0.0.12:2380",
+        "ETCD_ADVERTISE_CLIENT_URLS": "https://10.0.0.12:2379",
+    }
+    joiner = replace(having(emptied(2)), conf=conf(2, **CONF, **urls), certificates=expired)
+    diagnosis = examine(leaderless(0), having(emptied(1)), joiner).current_diagnosis
+    assert (diagnosis.verdict, diagnosis.acts, diagnosis.missing) == (Verdict.LOST, True, names(2))
+    assert "certificate-expired" in {problem.code for problem in diagnosis.left_out}
 
 
 def test_the_confirmation_and_the_result_say_why(examine):

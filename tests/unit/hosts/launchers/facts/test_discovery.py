@@ -222,6 +222,22 @@ def test_unit_without_its_file_is_not_taken_for_etcds_defaults(
     assert f"{ENV}, which does not exist" in error.problem.summary
 
 
+@pytest.mark.parametrize(
+    "lines",
+    [
+        ["ExecStart=/usr/bin/etcd --config-file /etc/etcd/gone.yaml"],
+        ["Environment=ETCD_CONFIG_FILE=/etc/etcd/gone.yaml", "ExecStart=/usr/bin/etcd"],
+    ],
+    ids=["flag", "variable"],
+)
+def test_missing_yaml_file_is_not_replaced_by_the_environment_file(host: FakeSystemdHost, lines: list[str]) -> None:
+    """etcd would not start again, and would ignore the variables if it did."""
+    host.write({OWN: unit(f"EnvironmentFile={ENV}", *lines), ENV: variables()})
+    problem = error_on(host).problem
+    assert problem.code == "config-missing"
+    assert "/etc/etcd/gone.yaml" in problem.summary
+
+
 def test_unit_that_cannot_be_interpreted_is_reported_rather_than_skipped(host: FakeSystemdHost) -> None:
     host.write({f"{SYSTEM}/kv.service": unit("ExecStart=/usr/bin/etcd --name 'open")})
     problem = error_on(host).problem

@@ -105,6 +105,26 @@ def test_remount_is_advised_only_after_a_fault(tmp_path: Path, mounts: str, is_b
 
 
 @needs_root
+@pytest.mark.parametrize(
+    ("damage", "place"),
+    [
+        ("mount -n -t tmpfs -o ro failed /var/lib/backup", "/var/lib/backup"),
+        ("rmdir /var/lib/backup && touch /var/lib/backup", "/var/lib/backup"),
+        ("mount -n -t tmpfs -o ro failed {data}", "{data}"),
+        (
+            "mount -n -t tmpfs failed /var/lib/disk && mkdir /var/lib/disk/wal && touch /var/lib/disk/wal/0.wal && "
+            "mount -n -o remount,ro /var/lib/disk && ln -s /var/lib/disk {data}/member",
+            "{data}/member/wal",
+        ),
+    ],
+    ids=["backup", "backup is a file", "data", "behind a link"],
+)
+def test_an_unwritable_place_is_found(tmp_path: Path, damage: str, place: str) -> None:
+    mounts = f"mkdir /var/lib/backup /var/lib/disk && {damage.format(data=tmp_path)}"
+    assert survey(tmp_path, mounts, backup="/var/lib/backup").unwritable == (place.format(data=tmp_path),)
+
+
+@needs_root
 @pytest.mark.parametrize("mounts", [DELIBERATE, FAILED])
 def test_data_only_runtime_neither_needs_the_unit_directory_nor_enables_a_unit_there(tmp_path, mounts) -> None:
     assert survey(tmp_path, mounts, is_data_only=True).unwritable == ()
