@@ -6,9 +6,11 @@ from pathlib import Path
 import pytest
 
 from requorum.hosts import operations
+from requorum.hosts.diagnosis.health import boot_state_note
 from requorum.hosts.runtimes.engines import START_ALONE, DisableRestarts
 from requorum.run.change import ChangeFailedError
 from tests.unit.builders import facts
+from tests.unit.etcd.quadlets import ENVIRONMENT, quadlet
 from tests.unit.etcd.units import LAYOUTS, parsed
 from tests.unit.hosts.runtimes.extraction import extract_script
 from tests.unit.hosts.runtimes.rooted_shell import HOST, Rooted
@@ -80,3 +82,11 @@ def test_a_dormant_docker_is_not_woken_to_extract_the_tools(tmp_path: Path) -> N
     result = docker_host(tmp_path, "", dormant=True).run(extract_script(), seconds=20)
     assert (result.exit, f"\n  {START_ALONE}\n" in result.stderr) == (1, True), result.stderr
     assert (tmp_path / "ran").read_text() == ""
+
+
+@pytest.mark.parametrize(("install", "is_verified"), [("[Install]\nWantedBy=multi-user.target", True), ("", False)])
+def test_the_quadlet_file_shows_whether_etcd_starts_at_boot(install: str, is_verified: bool) -> None:
+    """`systemctl is-enabled` reports `generated` in both cases."""
+    unit = replace(container_unit(), file_state="generated")
+    host = replace(facts(0, unit=unit), conf=quadlet(f"{ENVIRONMENT}{install}"))
+    assert (boot_state_note(host) == "") == is_verified

@@ -6,6 +6,7 @@ from tests.unit.etcd.quadlets import DROP_IN, ENVIRONMENT, FOLDER, GENERATED, QU
 from tests.unit.etcd.units import IMAGE, OWN, unit
 from tests.unit.hosts.facts.fake_systemd_host import FakeSystemdHost
 from tests.unit.hosts.launchers.facts.discoveries import MEMBER, error_on, found_on
+from tests.unit.local_shell import stand_in
 
 
 @pytest.fixture
@@ -40,6 +41,17 @@ def test_rootless_process_is_refused_unless_a_unit_runs_the_member(host: FakeSys
     host.write({OWN: MEMBER})
     host.state("etcd.service", "active", "enabled")
     assert found_on(host).unit == "etcd.service"
+
+
+def test_stopped_rootless_member_is_refused(host: FakeSystemdHost) -> None:
+    """Without its Quadlet file, such a host would look blank."""
+    path = "/home/kv/.config/containers/systemd/etcd.container"
+    stand_in(host.root / "fakes", "podman", "exit 0")
+    stand_in(host.root / "fakes", "getent", f'[ "$2" = kv ] && echo kv:x:1000:1000::{host.root}/home/kv:/bin/sh')
+    host.write({"/var/lib/systemd/linger/kv": "", path: f"[Container]\nImage={IMAGE}\n"})
+    problem = error_on(host).problem
+    assert problem.code == "runtime-unsupported"
+    assert path in problem.summary
 
 
 @pytest.mark.parametrize("volume", ["", "-v /data", "-v /d:/database"])
