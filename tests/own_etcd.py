@@ -15,13 +15,13 @@ PROJECT = Path(__file__).parents[1]
 
 TESTS = {
     "a recovery without a bump": "rehearsal/recovery/test_recovery.py::test_the_survivor_was_rebooted_and_serves_no_clients",
-    "a recovery with a bump": "rehearsal/recovery/test_comparisons.py::test_hashes_are_enough[bookworm]",
+    "a recovery with a bump": "rehearsal/recovery/test_comparisons.py::test_hashes_are_enough",
     "a power loss under load": (
-        "rehearsal/recovery/test_writes_under_load.py::test_all_hosts_lose_power_and_two_come_back_empty[bookworm-1]"
+        "rehearsal/recovery/test_writes_under_load.py::test_all_hosts_lose_power_and_two_come_back_empty"
     ),
     "a restore": "rehearsal/backups/test_restore.py::test_backup_total_loss_and_restore",
     "a salvage": "rehearsal/backups/test_salvage.py::test_cluster_without_a_database_is_salvaged_from_a_backup_and_its_wal",
-    "a data-only recovery": "rehearsal/launchers/test_data_only.py::test_lost_quorum_at_first_contact[docker-run]",
+    "a data-only recovery": "rehearsal/launchers/test_data_only.py::test_lost_quorum_at_first_contact",
     "a StatefulSet's rebuild": "rehearsal/statefulset/test_recovery.py::test_a_replacement_and_a_rebuild",
     "a kubeadm recovery": "rehearsal/kubernetes/test_kubeadm.py::test_two_of_three_nodes_lose_power_and_data_under_load",
     "the data-only fence": "real_etcd/test_data_fence.py",

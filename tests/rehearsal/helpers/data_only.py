@@ -1,12 +1,10 @@
 """What the rehearsals of the `data-only` runtime share. Each uses the inventory that `requorum init` writes."""
 
-import shlex
 from collections.abc import Sequence
 from pathlib import Path
 
-from lab import Lab, docker_run, inventory, layout_files, supervisord, wait
+from lab import Lab, inventory, wait
 from lab.parallel import in_parallel
-from lab.settings import Settings
 from lab.spec import Host
 from lab.writer import Write
 from tests.rehearsal.helpers.init_runs import requorum
@@ -50,23 +48,6 @@ def empty(lab: Lab, hosts: Sequence[Host]) -> None:
     start(lab, hosts)
     if len(hosts) > len(lab.hosts) // 2:
         wait.until(lambda: not any(map(lab.healthy, lab.hosts)), "no member serves", 30)
-
-
-def reconfigure(lab: Lab, changes: Settings) -> None:
-    """Restart every member with other settings."""
-
-    def apply(host: Host) -> None:
-        for path, text in layout_files.files(lab.record.spec, lab.hosts, host, changes).items():
-            lab.run(host, f"cat > {shlex.quote(path)}", stdin=text)
-        if lab.record.spec.topology == "docker-run":
-            lab.run(host, f"docker rm {docker_run.CONTAINER} && sh {docker_run.CREATE}")
-        else:
-            lab.run(host, f"supervisorctl update {supervisord.PROGRAM}")
-
-    lab.break_hosts(lab.hosts, "stopped")
-    in_parallel(apply, lab.hosts)
-    start(lab, lab.hosts)
-    lab.wait_healthy()
 
 
 def recover(lab: Lab, writes: list[Write], *arguments: str, verdict: str) -> Done:

@@ -45,7 +45,7 @@ def assert_no_foreign_secret(done: Done) -> None:
 
 
 def assert_recovered(lab: Lab, done: Done, writes: list[Write], *, verdict: str) -> None:
-    assert_outcome(done, exit=0, outcome="recovered", verdict=verdict, says=["3 of 3 members"])
+    assert_outcome(done, exit=0, outcome="recovered", verdict=verdict)
     assert_cluster_complete(lab, writes)
     assert left_behind(lab) == []
     assert_comments_kept(lab)

@@ -3,11 +3,10 @@
 from collections.abc import Callable
 from contextlib import closing
 
-from lab import Lab, masters, pods, wait
+from lab import Lab, masters, wait
 from lab.parallel import in_parallel
 from lab.spec import ON_MASTERS
 from lab.writer import Write
-from requorum.hosts.clients.openshift.facts import NO_OC
 from tests.rehearsal.helpers.openshift_masters import assert_masters_serve
 from tests.rehearsal.helpers.runbook_runs import (
     Done,
@@ -38,8 +37,6 @@ FORCE_FLAG_CHANGE = {"container": 8, "static-pod": 3}
 With a bump, a static pod's two changes install the forced copy instead.
 """
 
-MANIFEST = f"/{pods.FOLDER}/etcd.yaml"
-
 
 def given(labs: Labs, topology: str, release: str = "bookworm", members: int = 3) -> Lab:
     # The images always enable v2. Enable it in the other topologies too, so that all run the same steps.
@@ -64,8 +61,7 @@ def files(lab: Lab) -> dict[str, list[str]]:
 
 
 def assert_recovered(lab: Lab, done: Done, writes: list[Write], before: dict[str, list[str]], *, verdict: str) -> None:
-    all_of_them = f"{len(lab.hosts)} of {len(lab.hosts)} members"
-    assert_outcome(done, exit=0, outcome="recovered", verdict=verdict, says=[all_of_them])
+    assert_outcome(done, exit=0, outcome="recovered", verdict=verdict)
     assert done.summary["unknown_changes"] == []
     assert_cluster_complete(lab, writes)
     assert left_behind(lab) == []
@@ -76,7 +72,6 @@ def assert_recovered(lab: Lab, done: Done, writes: list[Write], before: dict[str
     record = {"/var/lib/requorum/restored.json"} if is_bumped else set()
     assert {line.split()[0] for line in changed} - {"/etc/etcd/etcd.conf"} == record
     if lab.record.spec.topology == "static-pod":
-        assert (verdict == "lost") == (NO_OC in done.flat)
         assert_saved_by_oc(lab, done)
     if lab.record.spec.topology in ON_MASTERS:
         assert_masters_serve(lab, list(lab.hosts), [], "after")

@@ -1,13 +1,21 @@
-"""The states that only Docker Compose has: no container, a stopped Docker, and a forced container that is left over."""
+"""Recoveries under Docker Compose. The three hosts of the lab are configured differently."""
+
+import re
 
 import pytest
 
 from lab import Lab, compose, layouts
 from tests.rehearsal.conftest import Labs
 from tests.rehearsal.helpers.compose_advice import AS_YAML, advised
-from tests.rehearsal.helpers.engines import assert_recovered, assert_survives_recreation, etcd_processes, lose_quorum
-from tests.rehearsal.helpers.runbook_runs import run
-from tests.rehearsal.helpers.sabotage import sabotaged
+from tests.rehearsal.helpers.engines import (
+    WAIT_FOR_BOOT,
+    assert_recovered,
+    assert_survives_recreation,
+    etcd_processes,
+    lose_quorum,
+)
+from tests.rehearsal.helpers.interruptions import At, kill
+from tests.rehearsal.helpers.runbook_runs import assert_outcome, left_behind, not_undone, run
 
 LAUNCHER = f"""[Service]
 Type=oneshot
@@ -32,8 +40,8 @@ def test_removed_containers_a_stopped_docker_and_a_launching_unit(lab: Lab) -> N
     lab.run("etcd-1", "systemctl stop docker.service", timeout=60)
 
     refused = run(lab)
-    assert "docker-not-running" in refused.output, refused.output
-    assert "compose-started-by-unit" in refused.output, refused.output
+    assert refused.exit == 6, refused.output
+    assert {"docker-not-running", "compose-started-by-unit"} <= refused.problems, refused.output
     assert lab.run("etcd-1", "systemctl is-active docker.service", check=False).stdout == "inactive\n"
     lab.run("etcd-0", advised(refused, "systemctl disable etcd.service"))
     lab.run("etcd-1", advised(refused, "systemctl stop docker &&"), timeout=60)
@@ -59,9 +67,8 @@ sed -i -e '/ETCD_/d' -e '/environment:/a\      ETCD_CONFIG_FILE: /etcd.yaml' -e 
     )
     lab.wait_healthy()
     writes, _ = lose_quorum(lab, "etcd-1")
-    point = f"test_restart_without_force[{lab.host('etcd-1').name}] change 1"
-    killed = sabotaged(lab, {"point": point, "how": "before"})
-    assert killed.returncode == -9, killed.stdout
+    kill(lab, after=At(step="force_new_cluster", change="StartService"))
+    assert "ETCD_FORCE_NEW_CLUSTER" in etcd_processes(lab, "etcd-1")
 
     for host in lab.hosts:
         lab.run(host, "systemctl restart docker", timeout=90)
@@ -69,3 +76,47 @@ sed -i -e '/ETCD_/d' -e '/environment:/a\      ETCD_CONFIG_FILE: /etcd.yaml' -e 
     assert [etcd_processes(lab, host) for host in lab.hosts] == ["", "", ""]
     assert_recovered(lab, run(lab), writes, verdict="unfinished")
     assert_survives_recreation(lab, writes)
+
+
+def test_abort_restores_files_and_restart_policies(lab: Lab) -> None:
+    survivor = lab.host("etcd-2")
+    _, lost = lose_quorum(lab, survivor.short)
+    before = lab.checksums()
+    kill(lab, before=At(step="force_new_cluster"))
+    assert etcd_processes(lab, survivor) == ""
+
+    assert_outcome(run(lab, "--abort"), exit=0, outcome="aborted", verdict="lost")
+    # An emptied member stays stopped, so what its failed starts created is now fingerprinted. That must not be a WAL.
+    attempts = tuple(f"{host.name}: {lab.record.spec.data_dir_of(host)}/member" for host in lost)
+    # Compose starts the survivor in a new container, which must have the same name and restart policy.
+    recreated = re.compile(rf"{survivor.name}: container /etcd-etcd-1: \w+ always → \w+ always")
+    for difference in not_undone(before, lab.checksums(), ran_on=True):
+        is_attempt = difference.startswith(attempts) and ": absent → " in difference and ".wal" not in difference
+        assert is_attempt or recreated.fullmatch(difference), difference
+    assert left_behind(lab) == []
+    assert etcd_processes(lab, survivor) != ""
+
+
+def test_survivor_with_an_anonymous_volume_and_another_port(lab: Lab) -> None:
+    """Compose must hand the volume on to each new container, and must leave the project's other service alone."""
+    survivor = lab.host("etcd-0")
+    lab.etcdctl(survivor, "put", "kept", "the-value")
+    lab.run(
+        survivor,
+        rf"""set -e
+{compose.COMMAND} down
+sed -i -e 's,data:/etcd-data,/etcd-data,' -e 's/2379:2379/12379:2379/' {layouts.PROJECT}/compose.yaml
+{compose.COMMAND} create
+docker cp {lab.record.spec.data_dir_of(survivor)}/. etcd:/etcd-data
+docker start etcd""",
+        timeout=60,
+    )
+    lab.break_hosts(lab.hosts[1:], "destroyed")
+    inspect = f"{WAIT_FOR_BOOT}; docker inspect -f '{{{{.Id}}}} {{{{.State.Pid}}}}' etcd-{compose.OTHER_SERVICE}-1"
+    other_service = lab.run("etcd-2", inspect).stdout
+
+    done = run(lab)
+    assert_outcome(done, exit=0, outcome="recovered", verdict="lost")
+    assert done.summary["missing"] == []
+    assert "the-value" in lab.etcdctl("etcd-1", "get", "kept").stdout
+    assert lab.run("etcd-2", inspect).stdout == other_service

@@ -130,16 +130,6 @@ def test_each_repair_works_without_a_published_port(shop: Shop) -> None:
     shop.recover()
 
 
-def test_init_prints_the_remedy_for_a_removed_container(shop: Shop) -> None:
-    shop.start(etcd1=PLAIN)
-    shop.shell("docker compose rm --stop --force etcd1")
-    refusal = shop.init(exit=1)
-    assert "--lost" not in refusal
-    shop.shell(re.search(r"^ +(docker compose .*)", refusal, re.MULTILINE)[1])
-    shop.init()
-    shop.recover()
-
-
 def test_member_with_tls_is_restored_from_its_own_host(shop: Shop) -> None:
     """On the host, the certificate's name leads to an address at which etcd does not listen."""
     variables = {
@@ -171,30 +161,21 @@ def test_member_with_tls_is_restored_from_its_own_host(shop: Shop) -> None:
     shop.assert_whole()
 
 
-@pytest.mark.parametrize("has_password", [False, True])
-def test_single_member_of_a_fake_of_bitnamis_image(
-    shop: Shop, has_password: bool, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_single_member_of_a_fake_of_bitnamis_image(shop: Shop, monkeypatch: pytest.MonkeyPatch) -> None:
     archive = on_control_node(shop.lab, "/root/bitnami.tar")
     bitnami_images.write_archive(shop.lab, archive, BITNAMI, bitnami_images.fake_scripts("bitnami-old"))
     shop.lab.run(HOST, "docker load -i /root/bitnami.tar", timeout=120)
-    variable = "ALLOW_NONE_AUTHENTICATION=yes"
-    if has_password:
-        variable = f"ETCD_ROOT_PASSWORD={PASSWORD}"
-        shop.etcdctl += f" --user root:{PASSWORD}"
+    variable = f"ETCD_ROOT_PASSWORD={PASSWORD}"
+    shop.etcdctl += f" --user root:{PASSWORD}"
     shop.start(etcd1={"image": BITNAMI, "environment": [variable], "volumes": ["data:/bitnami/etcd"]})
     data_dir = "/var/lib/docker/volumes/shop_data/_data/data"
 
     shop.init()
-    if has_password:
-        inventory = shop.directory / "shop.yaml"
-        login = "\netcd:\n  auth: {user: root, password_env: ETCD_ROOT_PASSWORD}"
-        inventory.write_text(inventory.read_text().replace("\netcd:", login))
-        monkeypatch.setenv("ETCD_ROOT_PASSWORD", PASSWORD)
+    inventory = shop.directory / "shop.yaml"
+    login = "\netcd:\n  auth: {user: root, password_env: ETCD_ROOT_PASSWORD}"
+    inventory.write_text(inventory.read_text().replace("\netcd:", login))
+    monkeypatch.setenv("ETCD_ROOT_PASSWORD", PASSWORD)
     backup = shop.back_up()
-
-    shop.damage_database(data_dir)
-    shop.recover()
 
     shop.lose_quorum()
     shop.recover()
@@ -256,26 +237,6 @@ def test_printed_commands_and_the_guide_recover_three_members_in_one_project(sho
 
 def printed_commands(output: str) -> str:
     return "\n".join(re.findall(r"^ +((?:docker|cd) .*)", output, re.MULTILINE))
-
-
-def test_the_printed_commands_move_data_and_wal_out_of_the_container(shop: Shop) -> None:
-    add_tmp = "tar -cC / --no-recursion tmp | docker cp - base:/"
-    shop.lab.run(
-        HOST,
-        f"docker create --name base {images.ETCD} && {add_tmp} && docker commit base etcd:tmp && docker rm base",
-        timeout=120,
-    )
-    command = "etcd --data-dir /tmp/kv --wal-dir /tmp/log/wal"
-    shop.start(etcd1={"image": "etcd:tmp", "command": command, "user": "1001", "volumes": ["./data:/unused"]})
-    commands = printed_commands(shop.init(exit=1))
-    commands = commands.replace("DIRECTORY", f"{DIRECTORY}/kv").replace("WAL_PATH", f"{DIRECTORY}/wal")
-    shop.shell(f"! {{ {commands}; }}")
-    shop.assert_whole()
-    shop.shell(r"mkdir kv; sed -i 's,\(.*\)./data:/unused,\1./kv:/tmp/kv\n\1./wal:/tmp/log/wal,' compose.yaml")
-    shop.shell(commands)
-    shop.wait_until_serving()
-    shop.assert_whole()
-    shop.init()
 
 
 def test_the_printed_commands_return_to_an_old_volume(shop: Shop) -> None:

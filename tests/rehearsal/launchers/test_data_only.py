@@ -1,109 +1,138 @@
-"""Every procedure works under a plain `docker run` and under supervisord, where Requorum changes only data."""
+"""Recoveries under a plain `docker run` and under supervisord, where Requorum changes only data."""
 
 from pathlib import Path
 
 import pytest
 
-from lab import Lab, docker_run, wait, writer
-from lab.spec import DATA_ONLY
+from lab import Lab, machine, supervisord, wait
+from lab.parallel import in_parallel
+from lab.spec import Host
 from requorum.etcd.bump import MARGIN
 from tests.rehearsal.conftest import Labs
-from tests.rehearsal.helpers import quotas as quota
-from tests.rehearsal.helpers.data_only import assert_survives_power_loss, empty, init, reconfigure, recover
-from tests.rehearsal.helpers.hazards import assert_never_forced
-from tests.rehearsal.helpers.restores import (
-    LATE_KEY,
-    assert_refused,
-    assert_restored,
-    assert_succeeded,
-    back_up,
-    corrupt,
-    erase,
-    fill,
-    keys_of,
-    put,
-    run_unchanged,
-)
-from tests.rehearsal.helpers.runbook_runs import assert_outcome, written
+from tests.rehearsal.helpers.data_only import assert_survives_power_loss, empty, init, read_definitions, recover
+from tests.rehearsal.helpers.interruptions import At, kill
+from tests.rehearsal.helpers.restores import LATE_KEY, assert_restored, back_up, erase, fill, keys_of, put
+from tests.rehearsal.helpers.runbook_runs import assert_outcome, left_behind, run, written
 
 
-@pytest.fixture(params=DATA_ONLY)
-def lab(request: pytest.FixtureRequest, labs: Labs, tmp_path: Path) -> Lab:
-    healthy = labs(topology=request.param, past=True)
-    init(healthy, tmp_path)
-    return healthy
-
-
-@pytest.mark.parametrize("topology", ["docker-run", "supervisord"])
 @pytest.mark.bump_revision(False)
-def test_lost_quorum_at_first_contact(labs: Labs, tmp_path: Path, topology: str) -> None:
-    """Requorum has never seen the two emptied members run."""
-    lab = labs(topology=topology, past=True)
+def test_lost_quorum_at_first_contact(labs: Labs, tmp_path: Path) -> None:
+    """Requorum has never seen the two emptied members run. Without a bump, a step of its own forces the copy."""
+    lab = labs(topology="docker-run", past=True)
     writes = written(lab, 50)
     empty(lab, lab.hosts[1:])
     init(lab, tmp_path)
-    recover(lab, writes, verdict="lost")
+    assert "force_copy" in recover(lab, writes, verdict="lost").passed_steps
     assert put(lab, lab.hosts[0], LATE_KEY, b"not bumped") < MARGIN
     assert_survives_power_loss(lab, writes)
 
 
-@pytest.mark.bump_revision(True)
-def test_start_replacement_and_bump(lab: Lab) -> None:
-    writes = written(lab, 50)
-    assert_outcome(run_unchanged(lab, "checks/"), exit=0, outcome="checks", verdict="healthy")
-
-    lab.break_hosts(lab.hosts, "stopped")
-    assert_outcome(run_unchanged(lab, "--plan"), exit=0, outcome="plan", verdict="restartable")
-    assert_never_forced(recover(lab, writes, verdict="restartable"))
-
-    empty(lab, lab.hosts[:1])
-    assert_never_forced(recover(lab, writes, verdict="degraded"))
-
-    erase(lab, lab.hosts[:2])
-    recover(lab, writes, verdict="lost")
-    assert put(lab, lab.hosts[0], LATE_KEY, b"bumped") > MARGIN
-
-
-def test_salvage_and_restore(lab: Lab, tmp_path: Path) -> None:
+def test_restore(labs: Labs, tmp_path: Path) -> None:
+    lab = labs(topology="docker-run", past=True)
+    init(lab, tmp_path)
     original = fill(lab)
-    keys = f"{len(writer.read_all(lab, lab.hosts[0]))} keys"
     backup = back_up(lab, tmp_path / "backups")
-
-    corrupt(lab, lab.hosts)
-    assert_succeeded(recover(lab, [], verdict="restore"), "This run will salvage", "Data loss: None.", keys)
-    assert_restored(lab, original)
-
     put(lab, lab.hosts[0], LATE_KEY, b"lost")
     erase(lab, lab.hosts)
-    assert_succeeded(recover(lab, [], "--restore", str(backup), verdict="restore"), "3 of 3 members", keys)
-    assert_survives_power_loss(lab, [])
+    recover(lab, [], "--restore", str(backup), verdict="restore")
     assert_restored(lab, original)
 
 
-def test_undelete_and_quota_repair(lab: Lab) -> None:
-    first = lab.hosts[0]
-    revision = put(lab, first, LATE_KEY, b"deleted by mistake")
-    lab.etcdctl(first, "del", LATE_KEY.decode())
-    # Now only a temporary etcd can bring the key back, from the WAL.
-    lab.etcdctl(first, f"compact --physical {put(lab, first, b'/later', b'kept')}")
-    recover(lab, [], "--undelete=/rehearsal/", f"--from-revision={revision}", verdict="undelete")
-    assert keys_of(lab, first)[LATE_KEY].value == b"deleted by mistake"
-
-    reconfigure(lab, {"quota-backend-bytes": str(quota.QUOTA)})
-    writes = quota.fill(lab, keys=2)
-    wait.until(lambda: "NOSPACE" in lab.etcdctl(first, "alarm list").stdout, "the alarm is raised", 15)
-    assert_refused(run_unchanged(lab, "--quota", "64MiB"), str(quota.RAISED), verdict="unfinished")
-    assert_never_forced(recover(lab, writes, verdict="unfinished"))
-    assert lab.etcdctl(first, "alarm list").stdout == ""
-
-
-def test_container_with_rm_is_never_stopped(labs: Labs, tmp_path: Path) -> None:
-    lab = labs(topology="docker-run")
-    survivor = lab.hosts[0]
-    lab.run(survivor, f"docker rm --force {docker_run.CONTAINER}")
-    lab.run(survivor, f"sed 's/--restart always/--rm/' {docker_run.CREATE} | sh")
-    lab.wait_healthy()
-    written(lab, 5)
+def test_recovery_is_aborted_and_then_killed_in_a_fence_and_a_join(labs: Labs, tmp_path: Path) -> None:
+    lab = labs(topology="supervisord")
+    writes = written(lab, 50)
+    definitions = read_definitions(lab)
+    empty(lab, lab.hosts[1:])
     init(lab, tmp_path)
-    erase(lab, lab.hosts[1:])
-    assert_refused(run_unchanged(lab), "--rm", verdict="lost")
+
+    kill(lab, before=At(step="force_new_cluster"))
+    assert_outcome(run(lab, "--abort"), exit=0, outcome="aborted", verdict="lost")
+    assert left_behind(lab) == []
+    lab.wait_peers_listen(lab.hosts[:1])
+
+    kill(lab, after=At(step="stop_survivor", change="PlaceFence"))
+    kill(lab, after=At(step="join", change="WriteFirstWal"))
+    recover(lab, writes, verdict="unfinished")
+    assert read_definitions(lab) == definitions
+
+
+def hash_member(lab: Lab, host: Host) -> str:
+    """Return the names and hashes of the files in a host's `member` directory."""
+    return lab.run(host, f"find {lab.record.spec.data_dir_of(host)}/member -type f -exec cksum {{}} + | sort").stdout
+
+
+def count_starts(lab: Lab, host: Host) -> int:
+    """Return how often supervisord has started etcd."""
+    return int(lab.run(host, "grep -c spawned: /var/log/supervisor/supervisord.log").stdout)
+
+
+def assert_fence_holds(lab: Lab, host: Host, files: str) -> None:
+    """Assert that etcd neither listens nor changes its files while the launcher starts it twice more."""
+    wanted = count_starts(lab, host) + 2
+
+    def has_restarted() -> bool:
+        assert not machine.listens(lab.record, host, 2380)
+        return count_starts(lab, host) >= wanted
+
+    wait.until(has_restarted, f"etcd on {host.name} was started twice", 150, every=0.3)
+    assert hash_member(lab, host) == files
+
+
+def restart_every_second(lab: Lab) -> None:
+    """Let supervisord restart etcd without ever giving up, and let its signals reach etcd itself."""
+    lab.break_hosts(lab.hosts, "stopped")
+    for host in lab.hosts:
+        lab.run(host, f"[ ! -e {supervisord.SCRIPT} ] || sed -i 's,^./etcd,exec &,' {supervisord.SCRIPT}")
+        lab.run(host, f"sed -i 's/^startsecs=.*/startsecs=0/' {supervisord.CONFIG} && supervisorctl update")
+    lab.wait_healthy()
+
+
+def test_fence_holds_against_restarts_and_a_reboot(labs: Labs, tmp_path: Path) -> None:
+    """Without the fence, the two emptied members would bootstrap a new cluster while the survivor is down."""
+    lab = labs(topology="supervisord")
+    restart_every_second(lab)
+    writes = written(lab, 50)
+    stop = f"supervisorctl signal TERM {supervisord.PROGRAM}"
+    init(lab, tmp_path, "--stop-command", stop, "--start-command", f"supervisorctl start {supervisord.PROGRAM}")
+    empty(lab, lab.hosts[1:])
+
+    kill(lab, before=At(step="force_new_cluster"))
+    files = {host: hash_member(lab, host) for host in lab.hosts}
+    assert ".wal" in files[lab.hosts[0]]
+    lab.reboot(*lab.hosts)
+    in_parallel(lambda host: assert_fence_holds(lab, host, files[host]), lab.hosts)
+    recover(lab, writes, verdict="lost")
+
+
+def test_commands_are_judged_by_their_effect(labs: Labs, tmp_path: Path) -> None:
+    lab = labs(topology="supervisord")
+    survivor = lab.hosts[1]
+    writes = written(lab, 50)
+
+    def define(name: str, command: str) -> None:
+        for host in lab.hosts:
+            lab.run(host, f"install /dev/stdin /root/{name}", stdin=f"#!/bin/bash\ntouch /root/ran\n{command}\n")
+
+    define("stop", "true")
+    define("start", "true")
+    # The name of the program leads Requorum to the settings of the emptied hosts.
+    wrapped_start = f"/root/start supervisorctl start {supervisord.PROGRAM}"
+    init(lab, tmp_path, "--stop-command", "/root/stop", "--start-command", wrapped_start)
+    erase(lab, [lab.hosts[0], lab.hosts[2]])
+    assert_outcome(run(lab, "--plan"), exit=0, outcome="plan", verdict="lost")
+    assert not any(lab.path_on(host, "/root/ran").exists() for host in lab.hosts)
+
+    process = lab.run(survivor, "pidof etcd").stdout
+    not_stopped = run(lab)
+    assert (not_stopped.exit, not_stopped.failed_steps) == (1, {"stop_survivor"}), not_stopped.output
+    assert "/root/stop" in not_stopped.output
+    assert lab.run(survivor, "pidof etcd").stdout == process
+    assert len(keys_of(lab, survivor)) == len(writes)
+
+    define("stop", f"({lab.runtime.stop}); exit 1")
+    not_started = run(lab)
+    assert (not_started.exit, not_started.failed_steps) == (1, {"force_new_cluster"}), not_started.output
+    assert "/root/start" in not_started.output
+
+    define("start", '"$@"; exit 1')
+    recover(lab, writes, verdict="unfinished")

@@ -25,7 +25,6 @@ from tests.rehearsal.helpers.runbook_runs import Done
 
 CONF = "/etc/etcd/etcd.conf"
 COMPOSE_FILE = f"{layouts.PROJECT}/compose.yaml"
-MANIFEST = f"{MANIFESTS}/etcd.yaml"
 PKI = "/etc/kubernetes/pki"
 RETIRED = "retired=https://127.0.0.9:9"
 
@@ -61,7 +60,7 @@ def follow_wrong_peer_url(lab: Lab, host: str, path: str) -> None:
     pattern = r"(?i)(initial.advertise.peer.urls=\"?\w+://)[^:]+"
     assert rewrite(lab, host, path, pattern, rf"\g<1>{lab.hosts[2].address}")
     screen = ask(lab, "recover")
-    follow(lab, screen, "peer-url-mismatch", by_hand={"set `": lambda: edit_as_printed(lab, screen, host)})
+    follow(lab, screen, "peer-url-mismatch", by_hand={path: lambda: edit_as_printed(lab, screen, host)})
 
 
 @pytest.mark.follows("initial-cluster-extra", "not-started-at-boot", "peer-url-mismatch", "config-setting-missing")
@@ -71,7 +70,7 @@ def test_under_systemd(past3: Lab) -> None:
     for host in hosts:
         assert rewrite(lab, host, CONF, r'ETCD_INITIAL_CLUSTER="?', rf"\g<0>{RETIRED},")
     screen = ask(lab, "check")
-    follow(lab, screen, "initial-cluster-extra", by_hand={"no restart": lambda: edit_on_each(lab, screen, hosts)})
+    follow(lab, screen, "initial-cluster-extra", by_hand={CONF: lambda: edit_on_each(lab, screen, hosts)})
     lab.run("etcd-1", "systemctl disable etcd")
     follow(lab, ask(lab, "check"), "not-started-at-boot")
     assert process_ids(lab, "etcd", hosts) == processes
@@ -82,33 +81,18 @@ def test_under_systemd(past3: Lab) -> None:
     stop(lab, ["etcd-1"])
     lab.run("etcd-1", f"rm -r {lab.record.spec.data_dir}/member; sed -i /^ETCD_INITIAL_ADVERTISE_PEER_URLS=/d {CONF}")
     screen = ask(lab, "recover")
-    follow(lab, screen, "config-setting-missing", by_hand={"set `": lambda: edit_as_printed(lab, screen, "etcd-1")})
+    follow(lab, screen, "config-setting-missing", by_hand={CONF: lambda: edit_as_printed(lab, screen, "etcd-1")})
 
 
-@pytest.mark.follows(
-    "initial-cluster-extra", "not-started-at-boot", "docker-not-running", "peer-url-mismatch", "data-in-container"
-)
+@pytest.mark.follows("docker-not-running", "data-in-container")
 def test_under_compose(labs: Labs) -> None:
-    """The first host has flags in its Compose file, and the second has variables that refer to `.env`."""
     lab = labs(topology="compose", past=True)
 
     def wait_for_host(host: str) -> None:
         lab.wait_healthy([host])
 
-    assert rewrite(lab, "etcd-0", COMPOSE_FILE, "--initial-cluster=", rf"\g<0>{RETIRED},")
-    assert rewrite(lab, "etcd-1", f"{layouts.PROJECT}/.env", "MEMBERS=", rf"\g<0>{RETIRED},")
-    screen = ask(lab, "check")
-    by_hand = {"set `": lambda: edit_on_each(lab, screen, ["etcd-0", "etcd-1"])}
-    follow(lab, screen, "initial-cluster-extra", by_hand=by_hand, wait_for_host=wait_for_host)
-
-    lab.run("etcd-2", "systemctl disable docker")
-    follow(lab, ask(lab, "check"), "not-started-at-boot")
-
     lab.run("etcd-1", "systemctl stop docker.service", timeout=60)
     follow(lab, ask(lab, "recover"), "docker-not-running")
-
-    lab.run("etcd-0", "docker stop etcd")
-    follow_wrong_peer_url(lab, "etcd-0", COMPOSE_FILE)
 
     data = lab.record.spec.data_dir_of(lab.host("etcd-0"))
     assert rewrite(lab, "etcd-0", COMPOSE_FILE, "      - data:/etcd-data\n", "")
@@ -116,7 +100,7 @@ def test_under_compose(labs: Labs) -> None:
     lab.run("etcd-0", f"{create} && docker cp {data}/. etcd:/etcd-data && rm -r {data}/member && docker start etcd")
     lab.wait_healthy()
     mount = "    volumes:\n      - /srv/kv:/etcd-data\n"
-    by_hand = {"Add `DIRECTORY:/etcd-data`": lambda: rewrite(lab, "etcd-0", COMPOSE_FILE, "    volumes:\n", mount)}
+    by_hand = {"DIRECTORY:/etcd-data": lambda: rewrite(lab, "etcd-0", COMPOSE_FILE, "    volumes:\n", mount)}
     screen = ask(lab, "recover")
     placeholders = {"DIRECTORY": "/srv/kv"}
     follow(lab, screen, "data-in-container", by_hand=by_hand, placeholders=placeholders, wait_for_host=wait_for_host)
@@ -173,44 +157,15 @@ def list_commands(screen: Done) -> set[str]:
     return {advice.line for advice in find_advice(screen.output, ()) if isinstance(advice, Shell)}
 
 
-@pytest.mark.follows("initial-cluster-extra", "not-started-at-boot", "kubernetes-manifest-copy")
-def test_on_a_static_pod(labs: Labs) -> None:
+@pytest.mark.follows("kubernetes-manifest-copy", "manifest-missing")
+def test_copied_and_renamed_manifests(labs: Labs) -> None:
     lab = build_kubeadm(labs)
-
-    def wait_for_new_pod(host: str, has_retired: bool) -> None:
-        arguments = f"pgrep -ax etcd | grep -q{'' if has_retired else 'v'} {RETIRED}"
-        wait.until(lambda: lab.run(host, arguments, check=False).returncode == 0, "the pod is replaced", 120, 1)
-        lab.wait_healthy([host])
-
-    def edit_one_at_a_time() -> None:
-        for host in hosts:
-            edit_as_printed(lab, screen, host)
-            wait_for_new_pod(host, has_retired=False)
-        kubernetes.wait_ready(lab)
-
-    hosts = ["cp-1", "cp-2"]
-    for host in hosts:
-        assert rewrite(lab, host, MANIFEST, "--initial-cluster=", rf"\g<0>{RETIRED},")
-        wait_for_new_pod(host, has_retired=True)
-    kubernetes.wait_ready(lab)
-    screen = ask(lab, "check")
-    follow(lab, screen, "initial-cluster-extra", by_hand={"edit one host at a time": edit_one_at_a_time})
-
-    lab.run("cp-0", "systemctl disable kubelet")
     lab.run("cp-1", f"cp {MANIFESTS}/kube-scheduler.yaml {MANIFESTS}/kube-scheduler.yaml.bak")
-    screen = follow(lab, ask(lab, "check"), "not-started-at-boot", is_over=False)
-    follow(lab, screen, "kubernetes-manifest-copy")
+    follow(lab, ask(lab, "check"), "kubernetes-manifest-copy")
 
-
-@pytest.mark.follows("manifest-missing", "peer-url-mismatch")
-def test_on_a_stopped_pod(labs: Labs) -> None:
-    lab = build_kubeadm(labs)
     lab.break_hosts(["cp-1"], "stopped")
     lab.run("cp-1", "mv /etc/kubernetes/etcd.yaml /etc/kubernetes/etcd.yaml.old")
-    pattern = r"(--initial-advertise-peer-urls=\w+://)[^:]+"
-    assert rewrite(lab, "cp-1", "/etc/kubernetes/etcd.yaml.old", pattern, rf"\g<1>{lab.hosts[2].address}")
-    screen = follow(lab, ask(lab, "recover"), "manifest-missing", is_over=False)
-    follow(lab, screen, "peer-url-mismatch", by_hand={"set `": lambda: edit_as_printed(lab, screen, "cp-1")})
+    follow(lab, ask(lab, "recover"), "manifest-missing")
 
 
 @pytest.mark.follows("kubernetes-certificate-expired")

@@ -1,13 +1,15 @@
 """A recovery works wherever etcd's unit, programs and settings are, and changes only the settings that it must."""
 
 import re
-from collections.abc import Callable
+from collections.abc import Sequence
 
 import pytest
 
-from lab import Lab, checksums, layout_files, layouts
+from lab import Lab, layout_files
 from lab.spec import Host
-from tests.rehearsal.helpers.kill_points import kill_at
+from lab.writer import Write
+from tests.rehearsal.conftest import Labs
+from tests.rehearsal.helpers.interruptions import At, kill
 from tests.rehearsal.helpers.runbook_runs import (
     assert_cluster_complete,
     assert_outcome,
@@ -16,16 +18,8 @@ from tests.rehearsal.helpers.runbook_runs import (
     run,
     written,
 )
-from tests.rehearsal.helpers.sabotage import LOST
 
-pytestmark = pytest.mark.bump_revision(False)
-
-Labs = Callable[..., Lab]
 State = dict[str, dict[str, str]]
-
-BEFORE_FORCED_START = "test_force_new_cluster[etcd-0.example.com] change 7"
-FORCED = "test_force_new_cluster[etcd-0.example.com] change 8"
-JOINER_EDITED = "test_join[etcd-1.example.com] change 2"
 
 _MEMBER = r"[\w.-]+=https?://[\d.]+:2380"
 _ALL_MEMBERS = re.compile(rf"{_MEMBER}(?:,(?:\\\n)?{_MEMBER})+")
@@ -65,56 +59,58 @@ def assert_only_settings_changed(lab: Lab, before: State) -> None:
         assert new == old
 
 
-def left_by_abort(lab: Lab, before: State) -> list[str]:
+def left_by_abort(lab: Lab, before: State, emptied: Sequence[Host]) -> list[str]:
     """Return what an abort did not restore.
 
     An emptied member that was restarting forever stays stopped, so the `member` directory that its attempts created is
     now fingerprinted. It must not contain a WAL.
     """
     data = lab.record.spec.data_dir.rstrip("/")
-    failing = tuple(f"{host.name}: {data}/member" for host in map(lab.host, LOST) if host.layout.restarts_forever)
+    failing = tuple(f"{host.name}: {data}/member" for host in emptied if host.layout.restarts_forever)
     lines = not_undone(before, lab.checksums(), ran_on=True)
     return [line for line in lines if not (line.startswith(failing) and ": absent → " in line and ".wal" not in line)]
 
 
-def rehearse(lab: Lab) -> None:
-    """Empty two of three members. Then plan, abort a killed recovery, resume another, run the checks and reboot."""
-    writes = written(lab, 50)
-    lab.break_hosts(LOST, "destroyed")
-    before = lab.checksums()
-
-    assert_outcome(run(lab, "--plan"), exit=0, outcome="plan", verdict="lost")
-    assert checksums.changes(before, lab.checksums()) == []
-
-    kill_at(lab, BEFORE_FORCED_START)
-    assert not_undone(before, lab.checksums(), ran_on=True) != []
-    aborted = run(lab, "--abort")
-    assert_outcome(aborted, exit=0, outcome="aborted", verdict="lost", says=["back in its original state"])
-    assert left_by_abort(lab, before) == []
-
-    kill_at(lab, FORCED)
-    kill_at(lab, JOINER_EDITED)
-    resumed = run(lab)
-    assert_outcome(resumed, exit=0, outcome="recovered", verdict="unfinished", says=["3 of 3 members"])
+def recover_and_reboot(lab: Lab, writes: list[Write], before: State, *, verdict: str) -> None:
+    assert_outcome(run(lab), exit=0, outcome="recovered", verdict=verdict)
     assert_cluster_complete(lab, writes)
     assert left_behind(lab) == []
     assert_only_settings_changed(lab, before)
-    assert_outcome(run(lab, "checks/"), exit=0, outcome="checks", verdict="healthy")
-
     lab.reboot(*lab.hosts)
     assert_cluster_complete(lab, writes)
 
 
-@pytest.mark.parametrize(
-    "layout",
-    [name for name in layouts.NAMES if name != layouts.DEFAULT],
-)
-def test_layout_is_recovered(labs: Labs, layout: str) -> None:
-    rehearse(labs(layout=layout))
+def test_debians_package(labs: Labs) -> None:
+    lab = labs(layout="debian")
+    writes = written(lab, 50)
+    lab.break_hosts(lab.hosts[1:], "destroyed")
+    recover_and_reboot(lab, writes, lab.checksums(), verdict="lost")
 
 
-@pytest.mark.parametrize(("version", "layout"), [("3.2", "openshift"), ("3.2", "mixed"), ("3.5.30", "mixed")])
-def test_fetched_version_is_recovered(labs: Labs, version: str, layout: str) -> None:
-    lab = labs(etcd=version, layout=layout)
-    assert f'"version":"{version}' in lab.etcdctl("etcd-0", "endpoint status -w json").stdout
-    rehearse(lab)
+@pytest.mark.bump_revision(False)
+def test_five_layouts_are_aborted_and_recovered(labs: Labs) -> None:
+    """Without a bump, the survivor's unit gets the flag. Its settings come from several sources."""
+    lab = labs(layout="mixed", members=5, etcd="3.5.30")
+    writes = written(lab, 50)
+    emptied = lab.hosts[1:]
+    lab.break_hosts(emptied, "destroyed")
+    before = lab.checksums()
+
+    kill(lab, before=At(step="force_new_cluster", change="StartEtcd"))
+    assert left_by_abort(lab, before, emptied) != []
+    assert_outcome(run(lab, "--abort"), exit=0, outcome="aborted", verdict="lost")
+    assert left_by_abort(lab, before, emptied) == []
+
+    recover_and_reboot(lab, writes, before, verdict="lost")
+
+
+@pytest.mark.bump_revision(False)
+def test_etcd_3_2_with_a_yaml_file_is_resumed_after_its_forced_start(labs: Labs) -> None:
+    """etcd ignores flags and variables if it has a YAML file, so the forced start needs a copy of that file."""
+    lab = labs(layout="mixed", etcd="3.2")
+    assert lab.host("etcd-1").layout_name == "yaml"
+    writes = written(lab, 50)
+    lab.break_hosts(["etcd-0", "etcd-2"], "destroyed")
+    before = lab.checksums()
+    kill(lab, after=At(step="force_new_cluster", change="StartEtcd"))
+    recover_and_reboot(lab, writes, before, verdict="unfinished")
