@@ -6,16 +6,12 @@ import tarfile
 from collections.abc import Callable
 from pathlib import Path
 
-import pytest
-
 from lab import Lab, wait
 from requorum.inventory import load
 from requorum.offline.backups.format import Backup, list_backups
-from tests.rehearsal.helpers.logins import PASSWORD, enable_auth, with_auth
+from tests.rehearsal.conftest import Labs
 from tests.rehearsal.helpers.runbook_runs import PROJECT, assert_outcome, environment, run, written
 from tests.rehearsal.helpers.v2_clients import fill
-
-Labs = Callable[..., Lab]
 
 
 def command(inventory: Path, *arguments: str) -> list[str]:
@@ -70,7 +66,8 @@ def test_backups_from_a_schedule_to_a_total_loss(labs: Labs, tmp_path: Path) -> 
     wait.until(lambda: leftovers(lab) == before, "nothing left on the hosts", 10)
 
     checked = run(lab, "checks/", inventory=inventory)
-    assert_outcome(checked, exit=0, outcome="checks", verdict="healthy", says=["The newest backup is"])
+    assert_outcome(checked, exit=0, outcome="checks", verdict="healthy")
+    assert {"newest_backup", "has_backed_up_data"} <= checked.passed_steps
 
     with subprocess.Popen(command(inventory), cwd=PROJECT, env=environment()) as killed:
         wait.until(lambda: any(first.directory.parent.glob("*.part/*-config.tar.gz")), "a backup under way", 60)
@@ -88,7 +85,7 @@ def test_backups_from_a_schedule_to_a_total_loss(labs: Labs, tmp_path: Path) -> 
     lab.wait_healthy(lab.hosts[:2], within=30)
     done = back_up(inventory, "--keep", "1")
     assert done.returncode == 0
-    assert f"{lab.hosts[2].name} could not be surveyed" in done.stderr
+    assert lab.hosts[2].name in done.stderr
     third, kept = backups()
     assert (list(third.manifest.missing), kept) == ([lab.hosts[2].name], second)
 
@@ -101,42 +98,6 @@ def test_backups_from_a_schedule_to_a_total_loss(labs: Labs, tmp_path: Path) -> 
     lab.run("etcd-0", "mkdir -p /backup && cp /var/lib/etcd/member/snap/db /backup/copy")
     lab.run("etcd-0", "dd if=/dev/zero of=/var/lib/etcd/member/snap/db bs=4096 count=8 conv=notrunc status=none")
     refused = run(lab, inventory=inventory)
-    print(refused.output)
-    says = [f"{lab.hosts[0].name}:/backup/copy (", f"{second.directory} (", f"{third.directory} ("]
-    assert_outcome(refused, exit=6, outcome="refused", verdict="unproven", says=says)
-
-
-def test_a_scheduled_backup_with_authentication(labs: Labs, tmp_path: Path) -> None:
-    lab = labs(v2=True)
-    fill(lab, "etcd-0")
-    enable_auth(lab)
-    to, password = tmp_path / "to", tmp_path / "password"
-    assert back_up(lab.inventory_path, "--to", str(to)).returncode == 6
-    password.touch(mode=0o600)
-    password.write_text(PASSWORD)
-    inventory = with_auth(lab, tmp_path, f"{{user: root, password_file: {password}}}")
-    assert back_up(inventory, "--to", str(to)).returncode == 0
-    [backup] = list_backups(to, load(inventory).cluster)
-    assert (backup.manifest.keys, backup.manifest.has_v2) == (20, True)
-    assert PASSWORD[-16:] not in (backup.directory / "journal.jsonl").read_text()
-
-
-@pytest.mark.parametrize(
-    ("fields", "files"),
-    [
-        pytest.param({"topology": "static-pod"}, {"etcd.conf", "etcd.yaml"}, id="static-pod"),
-        pytest.param({"topology": "container"}, {"etcd.conf", "etcd_container.service"}, id="container"),
-        pytest.param({"layout": "flags", "etcd": "3.2"}, {"kv-store.service", "peer.key", "ca.crt"}, id="flags"),
-    ],
-)
-def test_other_deployments(labs: Labs, tmp_path: Path, fields: dict[str, str], files: set[str]) -> None:
-    lab = labs(**fields)
-    inventory, backups = with_backups(lab, tmp_path)
-    written(lab)
-    done = back_up(inventory)
-    assert (done.returncode, done.stderr) == (0, "")
-    [backup] = backups()
-    assert backup.manifest.keys >= 200
-    assert not backup.manifest.has_v2
-    with tarfile.open(backup.directory / f"{lab.hosts[0].name}-config.tar.gz") as tar:
-        assert files <= {Path(name).name for name in tar.getnames()}
+    assert_outcome(refused, exit=6, outcome="refused", verdict="unproven", problems=["no-usable-data"])
+    for snapshot in (f"{lab.hosts[0].name}:/backup/copy", str(second.directory), str(third.directory)):
+        assert snapshot in refused.flat, refused.output

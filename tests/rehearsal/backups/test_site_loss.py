@@ -13,9 +13,9 @@ import yaml
 from lab import Lab, wait
 from requorum.common.parsing.location import S3Url
 from tests.encrypted_backups import new_key
-from tests.rehearsal.helpers.restores import assert_refused, assert_restored, assert_succeeded, erase, fill
+from tests.rehearsal.helpers.interruptions import At, kill
+from tests.rehearsal.helpers.restores import assert_restored, assert_succeeded, erase, fill
 from tests.rehearsal.helpers.runbook_runs import HANGS, environment, reports_of, run
-from tests.rehearsal.helpers.sabotage import sabotaged
 
 
 def paste(command: str) -> None:
@@ -42,23 +42,15 @@ def test_a_lost_site_is_restored_from_s3(
     lab3.power_off(*lab3.hosts)
     lab3.boot(*lab3.hosts, new=True, certificates=False)
     erase(lab3, lab3.hosts)
+    for host in lab3.hosts:
+        lab3.run(host, "rm -r /etc/etcd")
     temporary.mkdir()
     monkeypatch.setenv("TMPDIR", str(temporary))
     searched = run(lab3, inventory=inventory)
     advised = re.search(r"--restore '?s3://.* --identity KEY_FILE", searched.output)
     assert advised, searched.output
     restore = [*shlex.split(advised[0])[:-1], str(key)]
-    assert_refused(
-        run(lab3, *restore, inventory=inventory),
-        "No host has etcd's certificates",
-        "requorum extract",
-        verdict="restore",
-    )
 
-    for host in lab3.hosts:
-        lab3.run(host, "rm -r /etc/etcd")
-    blank = run(lab3, inventory=inventory)
-    assert advised[0] in blank.output, blank.output
     blank = run(lab3, *restore, inventory=inventory)
     commands = set(re.findall(r"requorum extract .*", blank.output))
     assert len(commands) == 3, blank.output
@@ -68,10 +60,9 @@ def test_a_lost_site_is_restored_from_s3(
     planned = run(lab3, "--plan", *restore, inventory=inventory)
     assert planned.exit == 0, planned.output
     restore += ["--plan-file", f"{planned.folder}/plan.json"]
-    killed = sabotaged(lab3, {"change": "StageRestore", "how": "after"}, *restore, inventory=inventory)
-    assert killed.returncode == -9, killed.stdout
+    kill(lab3, *restore, after=At(change="StageRestore"), inventory=inventory)
     wait.until(lambda: not list(temporary.glob("*/plain")), "the decrypted snapshot is removed", within=10)
-    assert_succeeded(run(lab3, *restore, inventory=inventory, beside={"AWS_SECRET_ACCESS_KEY": "revoked"}), "50 keys")
+    assert_succeeded(run(lab3, *restore, inventory=inventory, beside={"AWS_SECRET_ACCESS_KEY": "revoked"}))
     assert_restored(lab3, original)
 
     secrets = [key.read_text().split()[-1], os.environ["AWS_SECRET_ACCESS_KEY"], os.environ["AWS_ENDPOINT_URL"]]

@@ -12,6 +12,7 @@ from lab.client import KeyValue
 from lab.parallel import in_parallel
 from lab.spec import Host
 from requorum.etcd.storage.backend import read_image
+from tests.rehearsal.helpers.interruptions import At, kill
 from tests.rehearsal.helpers.runbook_runs import (
     HANGS,
     PROJECT,
@@ -24,7 +25,6 @@ from tests.rehearsal.helpers.runbook_runs import (
     run,
     written,
 )
-from tests.rehearsal.helpers.sabotage import sabotaged
 
 KEYS = b"/rehearsal/"
 """The prefix of the keys that are compared. On masters, the fakes of OpenShift keep writing other keys."""
@@ -135,10 +135,9 @@ def assert_databases_list_only_members(lab: Lab) -> None:
         assert db.removed == (), host.name
 
 
-def kill_after(lab: Lab, where: str, *arguments: str) -> None:
-    """Kill a run with SIGKILL after a point of the saboteur, or after the first change that matches an expression."""
-    done = sabotaged(lab, {"point" if where.startswith("test_") else "change": where, "how": "after"}, *arguments)
-    assert done.returncode == -9, f"the run was not killed after {where}:\n{done.stdout}"
+def kill_after(lab: Lab, change: str, *arguments: str) -> None:
+    """Kill a run after the first change that matches this expression (see `At.change`)."""
+    kill(lab, *arguments, after=At(change=change))
 
 
 def run_unchanged(lab: Lab, *arguments: str, inventory: Path | None = None) -> Done:

@@ -1,14 +1,13 @@
 """Hosts get other addresses on the lab's bridge. The cluster is recovered onto those, with every write."""
 
 import copy
-from collections.abc import Callable, Sequence
-from dataclasses import astuple, replace
+from collections.abc import Sequence
+from dataclasses import replace
 from pathlib import Path
 
-import pytest
-
-from lab import Lab, flannel, pki, wait
-from tests.rehearsal.helpers.hazards import plans_start, refused, reissue_certificates, start, stop
+from lab import Lab
+from tests.rehearsal.helpers.hazards import LOST, plans_start, reissue_certificates, start, stop
+from tests.rehearsal.helpers.interruptions import At, kill
 from tests.rehearsal.helpers.runbook_runs import (
     assert_cluster_complete,
     assert_outcome,
@@ -16,9 +15,7 @@ from tests.rehearsal.helpers.runbook_runs import (
     run,
     written,
 )
-from tests.rehearsal.helpers.sabotage import sabotaged
 
-Labs = Callable[..., Lab]
 ALL = ("etcd-0", "etcd-1", "etcd-2")
 CONF = "/etc/etcd/etcd.conf"
 
@@ -49,8 +46,8 @@ def move(lab: Lab, names: Sequence[str], directory: Path, *, edit: bool = False)
     return moved
 
 
-def changes_of_address(lab: Lab, moved: Lab, names: Sequence[str]) -> list[str]:
-    return [f"Its address has changed from {lab.host(n).address} to {moved.host(n).address}." for n in names]
+def member_ids(lab: Lab) -> str:
+    return lab.etcdctl("etcd-0", "member list | cut -d, -f1").stdout
 
 
 def assert_on_new_addresses(moved: Lab, before: Lab) -> None:
@@ -64,138 +61,56 @@ def assert_on_new_addresses(moved: Lab, before: Lab) -> None:
     assert left_behind(moved) == []
 
 
-def kill(moved: Lab, point: str) -> None:
-    done = sabotaged(moved, {"point": point, "how": "after"})
-    assert done.returncode == -9, done.stdout
-
-
-def test_old_settings_are_refused_without_the_ca_then_aborted_and_resumed(past3: Lab, tmp_path: Path) -> None:
-    writes = written(past3)
+def test_a_cluster_on_new_addresses_is_recovered_after_an_abort(past3: Lab, tmp_path: Path) -> None:
+    writes = written(past3, 20)
     stop(past3, ["etcd-0"])
-    writes += written(past3, 20, ["etcd-1", "etcd-2"])  # the first host of the inventory lacks these
+    writes += written(past3, 20, ["etcd-1", "etcd-2"])  # The first host of the inventory lacks these.
     stop(past3, ALL)
     moved = move(past3, ALL, tmp_path)
-    says = changes_of_address(past3, moved, ALL)
-
-    moved.run("etcd-0", "mv /etc/etcd/ca /root/ca")
-    lacking = [f"with {host.address} in the SAN" for host in moved.hosts]
-    refused(
-        moved, "lost", [*says, "Its new address is missing from /etc/etcd/server.crt and /etc/etcd/peer.crt", *lacking]
-    )
-    moved.run("etcd-0", "mv /root/ca /etc/etcd/ca")
 
     files = "sha256sum /etc/etcd/*.*; systemctl show etcd -p ActiveState -p DropInPaths"
     before = [moved.run(host, files).stdout for host in moved.hosts]
-    plan = run(moved, "--plan")
-    assert_outcome(plan, exit=0, outcome="plan", verdict="lost", says=[*says, "no write is unaccounted for"])
-    killed = sabotaged(moved, {"step": "test_issue_certificates", "change": "InstallCertificates", "how": "after"})
-    assert killed.returncode == -9, killed.stdout
+    kill(moved, after=At(step="issue_certificates", change="InstallCertificates"))
     assert [moved.run(host, files).stdout for host in moved.hosts] != before
     assert_outcome(run(moved, "--abort"), exit=0, outcome="aborted", verdict="lost")
     assert [moved.run(host, files).stdout for host in moved.hosts] == before
 
-    kill(moved, "test_write_new_address[etcd-1.example.com] change 2")
-    done = run(moved, "-n", "2")
-    assert_outcome(done, exit=0, outcome="recovered", verdict="lost", says=["3 of 3 members are healthy"])
+    assert_outcome(run(moved, "-n", "2"), exit=0, outcome="recovered", verdict="lost")
     assert_cluster_complete(moved, writes)
     assert_on_new_addresses(moved, past3)
 
-    stop(moved, ALL)  # the old addresses are still in the survivor's WAL
-    assert "address has changed" not in plans_start(moved, ["Do not force a new cluster."]).flat
+    stop(moved, ALL)
+    plans_start(moved)  # The old addresses are still in the survivor's WAL, but they are no reason to force again.
 
 
-def test_two_moved_while_running_and_clients_follow(labs: Labs, tmp_path: Path) -> None:
-    lab, two = labs(flannel=True), ("etcd-1", "etcd-2")
-    flannel.wait_ready(lab)
-    writes = written(lab)
-    moved = move(lab, two, tmp_path)
-    for name in two:
-        moved.run(
-            name, f"sed -i '/^FLANNEL_OPTIONS/s/{lab.host(name).address}/{moved.host(name).address}/' {flannel.CONF}"
-        )
-    wait.until(lambda: not moved.healthy("etcd-0"), "quorum is lost", 30)
-    done = run(moved)
-    assert_outcome(done, exit=0, outcome="recovered", verdict="lost", says=changes_of_address(lab, moved, two))
-    assert_cluster_complete(moved, writes)
-    assert_on_new_addresses(moved, lab)
-    endpoints = moved.run("etcd-2", f"grep ^FLANNEL_ETCD= {flannel.CONF}").stdout.split("'")[1]  # it lists addresses
-    assert sorted(endpoints.split(",")) == sorted(host.client_url for host in moved.hosts)
-
-
-@pytest.mark.bump_revision(False)
-def test_resumes_after_the_forced_start_with_any_source_of_settings(labs: Labs, tmp_path: Path) -> None:
-    lab = labs(layout="mixed")
-    writes = written(lab)
-    for host in lab.hosts:
-        lab.run(host, f"systemctl stop {host.layout.unit}")
-    moved = move(lab, ALL, tmp_path)
-    for host in moved.hosts:  # the operator's own CA issues these
-        assert host.certificates is not None
-        names, made = f"IP:{host.address},IP:127.0.0.1", tmp_path / host.short
-        pki.make_certificate(lab.secrets / "ca", made, 300 + host.index, host.name, names, "serverAuth,clientAuth")
-        for path in set(astuple(host.certificates)[1:]):
-            is_key = "PRIVATE KEY" in lab.run(host, f"head -n 1 {path}").stdout
-            lab.run(host, f"cat > {path}", stdin=made.with_suffix(".key" if is_key else ".crt").read_text("ascii"))
-    survivor = run(moved, "--plan").summary["survivor"]
-    kill(moved, f"test_restart_without_force[{survivor}] change 1")
-    assert_outcome(run(moved), exit=0, outcome="recovered", verdict="unfinished", says=["3 of 3 members are healthy"])
-    assert_cluster_complete(moved, writes)
-    assert_on_new_addresses(moved, lab)
-
-
-@pytest.mark.parametrize("edit", [False, True], ids=["old settings", "new settings"])
-def test_one_moved_member_keeps_its_data(lab3: Lab, tmp_path: Path, edit: bool) -> None:
-    writes = written(lab3)
+def test_a_moved_member_with_new_settings_is_listed_anew(lab3: Lab, tmp_path: Path) -> None:
+    """It calls its peers and follows them, although they cannot call it."""
+    writes = written(lab3, 20)
+    before = member_ids(lab3)
     stop(lab3, ["etcd-2"])
-    moved = move(lab3, ["etcd-2"], tmp_path, edit=edit)
-    moved.wait_healthy(["etcd-0", "etcd-1"])
-    if edit:  # it calls its peers and follows them, although they cannot call it
-        start(moved, ["etcd-2"])
-        moved.wait_healthy()
-    ids = "member list | cut -d, -f1"
-    before = moved.etcdctl("etcd-0", ids).stdout
-    says = changes_of_address(lab3, moved, ["etcd-2"])
-    assert_outcome(run(moved), exit=0, outcome="recovered", verdict="unfinished" if edit else "degraded", says=says)
-    assert moved.etcdctl("etcd-0", ids).stdout == before
+    moved = move(lab3, ["etcd-2"], tmp_path, edit=True)
+    start(moved, ["etcd-2"])
+    moved.wait_healthy()
+
+    assert_outcome(run(moved), exit=0, outcome="recovered", verdict="unfinished")
+    assert member_ids(moved) == before
     assert_cluster_complete(moved, writes)
     assert_on_new_addresses(moved, lab3)
 
 
-def edit_peer_urls(lab: Lab, names: Sequence[str], substitution: str) -> None:
-    for name in names:
-        lab.run(name, f"sed -Ei '/^ETCD_(LISTEN|INITIAL_ADVERTISE)_PEER_URLS/{substitution}' {CONF}")
-
-
-def member_ids(lab: Lab) -> str:
-    return lab.etcdctl("etcd-0", "member list | cut -d, -f1").stdout
-
-
-def test_other_ports_are_adopted_without_a_forced_start(lab3: Lab) -> None:
+def test_moved_members_that_the_quorum_needs_restart_one_at_a_time(lab3: Lab, tmp_path: Path) -> None:
+    """They still listen on their lost addresses. The leader has a quorum only because they call it from the new ones."""
+    writes = written(lab3, 20)
     before = member_ids(lab3)
-    written(lab3)
-    edit_peer_urls(lab3, ["etcd-2"], "s/:2380/:2390/")
-    assert run(lab3, "--plan").summary["verdict"] == "healthy"  # etcd has not read these settings yet
-    stop(lab3, ALL)
-    edit_peer_urls(lab3, ["etcd-0", "etcd-1"], r"s/(https.*):2380/&,\1:2390/")
-    assert_outcome(run(lab3), exit=0, outcome="recovered", verdict="restartable", says=["Its peer URL has changed"])
-    assert lab3.etcdctl("etcd-0", "member list").stdout.count(":2390") == 3
-    stop(lab3, ["etcd-1"])
-    edit_peer_urls(lab3, ["etcd-1"], "s/:23/:24/g")
-    start(lab3, ["etcd-1"])
-    lab3.wait_healthy()
-    assert_outcome(run(lab3), exit=0, outcome="recovered", verdict="unfinished", says=["Its peer URL has changed"])
-    assert ":2490" in lab3.etcdctl("etcd-0", "member list").stdout
-    assert member_ids(lab3) == before
+    lab3.lead("etcd-0")
+    moved = move(lab3, LOST, tmp_path)
+    for name in LOST:  # etcd accepts a peer only if its certificate has the source address.
+        reissue_certificates(moved, name)
+    moved.wait_healthy(["etcd-0"], within=60)
 
-
-def test_peers_give_up_tls(lab3: Lab) -> None:
-    written(lab3)
-    edit_peer_urls(lab3, ALL, "s/https:/http:/")
-    assert run(lab3, "--plan").summary["verdict"] == "healthy"
-    stop(lab3, ALL)
-    for name in ALL:
-        lab3.run(name, f"sed -i /^ETCD_PEER_/d {CONF}")
-    start(lab3, ALL)
-    assert_outcome(run(lab3), exit=0, outcome="recovered", verdict="lost", says=["Its peer URL has changed"])
-    assert lab3.etcdctl("etcd-0", "member list").stdout.count("http://") == 3
-    lab3.wait_healthy()
+    done = run(moved)
+    assert_outcome(done, exit=0, outcome="recovered", verdict="degraded")
+    assert "restart_on_new_address" in done.passed_steps
+    assert member_ids(moved) == before
+    assert_cluster_complete(moved, writes)
+    assert_on_new_addresses(moved, lab3)

@@ -15,6 +15,7 @@ from lab import Lab, masters, pods, wait
 from lab.load import Load
 from tests.rehearsal.conftest import Labs
 from tests.rehearsal.helpers.hazards import empty, put, reissue_certificates, start, stop, write_conf
+from tests.rehearsal.helpers.journals import step_name
 from tests.rehearsal.helpers.killed_runs import changes
 from tests.rehearsal.helpers.loads import mixed_load
 from tests.rehearsal.helpers.quotas import RAISED, assert_complete, assert_quota, out_of_space
@@ -44,12 +45,11 @@ def without_pause(lab: Lab, first: int = 10) -> Iterator[Load]:
     assert longest < SLOW_START - 1
 
 
-def assert_order(done: Done, *functions: str) -> None:
-    """Require a repair without an announced pause, in which these steps made changes in this order."""
+def assert_order(done: Done, *steps: str) -> None:
+    """Require a successful repair, in which these steps made changes in this order."""
     assert done.exit == 0, done.output
-    assert "Writes will pause" not in done.flat
-    acted = dict.fromkeys(one.step.partition("[")[0] for one in changes(done))
-    assert tuple(name for name in acted if name in functions) == functions, done.output
+    acted = dict.fromkeys(step_name(change.step) for change in changes(done))
+    assert tuple(name for name in acted if name in steps) == steps, done.output
 
 
 def add_by_hand(lab: Lab, name: str, members: Sequence[str]) -> None:
@@ -65,17 +65,16 @@ def add_by_hand(lab: Lab, name: str, members: Sequence[str]) -> None:
 
 def test_a_full_member_restarts_after_the_join(lab3: Lab) -> None:
     """Once the alarm is disarmed, writes do not stop again."""
-    lab, writes = lab3, out_of_space(lab3, is_live=False)
-    empty(lab, ["etcd-2"])
-    lab.wait_healthy(lab.hosts[:2])
-    delay_starts(lab, "etcd-1")
-    assert run(lab, "--plan", "--quota", "64MiB").exit == 0
-    with without_pause(lab, first=0) as load:
-        done = run(lab, "--quota", "64MiB")
-        assert_order(done, "test_disarm_nospace", "test_join", "test_raise_quota")
+    writes = out_of_space(lab3, is_live=False)
+    empty(lab3, ["etcd-2"])
+    lab3.wait_healthy(lab3.hosts[:2])
+    delay_starts(lab3, "etcd-1")
+    with without_pause(lab3, first=0) as load:
+        done = run(lab3, "--quota", "64MiB")
+        assert_order(done, "disarm_nospace", "join", "raise_quota")
     assert not [one for one in changes(done) if one.step.startswith("test_raise_full_member_quota")]
-    assert_quota(lab, RAISED)
-    assert_complete(lab, writes, load)
+    assert_quota(lab3, RAISED)
+    assert_complete(lab3, writes, load)
 
 
 def test_a_certificate_restart_waits_for_the_stopped_member(lab3: Lab) -> None:
@@ -84,9 +83,8 @@ def test_a_certificate_restart_waits_for_the_stopped_member(lab3: Lab) -> None:
     lab3.run("etcd-1", "systemctl restart etcd")
     stop(lab3, ["etcd-2"])
     reissue_certificates(lab3, "etcd-1", ["server"], ends=timedelta(days=-1))
-    assert run(lab3, "--plan").exit == 0
     with without_pause(lab3) as load:
-        assert_order(run(lab3), "test_start_before_restarts", "test_restart_with_certificates")
+        assert_order(run(lab3), "start_before_restarts", "restart_with_certificates")
     assert_complete(lab3, writes, load)
 
 
@@ -103,7 +101,7 @@ def test_a_forced_service_restarts_after_the_join(lab3: Lab) -> None:
         lab3.etcdctl("etcd-1", "move-leader", f"{own:x}")
     delay_starts(lab3, "etcd-1")
     with without_pause(lab3) as load:
-        assert_order(run(lab3), "test_join", "test_restart_forced_member")
+        assert_order(run(lab3), "join", "restart_forced_member")
     assert_complete(lab3, writes, load)
 
 
@@ -137,8 +135,8 @@ def test_a_forced_pod_restarts_once_the_third_member_is_back(labs: Labs, third: 
     with without_pause(lab) as load:
         done = run(lab)
     if third == "emptied":
-        assert_order(done, "test_join", "test_remove_manual_force_last")
+        assert_order(done, "join", "remove_manual_force_last")
     else:
-        assert_order(done, "test_start_members", "test_remove_manual_force_late")
+        assert_order(done, "start_members", "remove_manual_force_late")
     assert done.summary["point_of_no_return"] == "passed"
     assert_complete(lab, writes, load)

@@ -11,7 +11,7 @@ def test_the_higher_limit_reaches_every_layout(labs: Labs) -> None:
     lab.run("etcd-2", "sed -i 's/^ExecStart=[^ ]*/& --max-txn-ops=1024/' $(systemctl show -P FragmentPath kv-store)")
     lab.run("etcd-2", "systemctl daemon-reload && systemctl restart kv-store")
     lab.wait_healthy(list(lab.hosts), within=60)
-    assert_repaired(run(lab), "unfinished", "from 128 to 1024", "from 256 to 1024", "REPAIRED")
+    assert_repaired(run(lab), "unfinished", "correct_settings")
     lab.run("etcd-1", "grep -x 'max-txn-ops: 1024' /etc/etcd/etcd.conf.yml")
     assert_complete(lab, [])
     assert_outcome(run(lab), exit=0, outcome="healthy", verdict="healthy")
