@@ -20,6 +20,7 @@ def test_only_the_missing_keys_come_back(past3: Lab) -> None:
     with closing(past3.client("etcd-0")) as client:
         leases = {key: client.grant(900) for key in (b"/app/l", b"/app/m", b"/app/n")}
         revision = max(client.put(key, value, leases.get(key, 0)) for key, value in old.items())
+        past3.etcdctl("etcd-0", "snapshot save /root/old.db")
         past3.etcdctl("etcd-0", "del --prefix /app/")
         past3.etcdctl("etcd-0", f"lease revoke {leases[b'/app/m']:x}")
         options = ("--undelete=/app/", f"--from-revision={revision}")
@@ -38,6 +39,12 @@ def test_only_the_missing_keys_come_back(past3: Lab) -> None:
         assert client.read_all()[b"/later"].value == b"kept"
     assert "/app/l" in past3.etcdctl("etcd-0", f"lease timetolive --keys {leases[b'/app/l']:x}").stdout
     assert_outcome(run(past3, *options), exit=0, outcome="healthy", verdict="undelete")
+
+    past3.etcdctl("etcd-0", "del /app/a")
+    from_backup = run(past3, "--undelete=/app/", f"--from-backup={past3.host('etcd-0').name}:/root/old.db")
+    assert_outcome(from_backup, exit=0, outcome="recovered", verdict="undelete")
+    with closing(past3.client("etcd-0")) as client:
+        assert client.read_all()[b"/app/a"].value == old[b"/app/a"]
 
     assert [past3.run(host, "pidof etcd").stdout for host in past3.hosts] == pids
     for folder in folders(past3):

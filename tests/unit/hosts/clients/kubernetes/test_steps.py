@@ -201,3 +201,15 @@ def test_endpoints_in_several_flags_cannot_be_edited(tmp_path: Path) -> None:
     plan = Plan(tmp_path, LOST.values(), masters(replace(state(*ALL), config=config)))
     [problem] = plan.plane.problems(M0)
     assert (problem.code, problem.summary) == ("kubernetes-manifest-not-editable", "--etcd-servers is given 2 times.")
+
+
+@pytest.mark.parametrize(("is_pod", "stopped"), [(True, [(API,)]), (False, [])])
+def test_api_server_stops_for_the_restart_of_its_member_only_if_that_is_a_pod(
+    tmp_path: Path, is_pod: bool, stopped: list[tuple[str, ...]]
+) -> None:
+    plan = Plan(tmp_path, (stacked(healthy(n)) for n in range(3)))
+    if is_pod:
+        facts = plan.run.reached[name(0)]
+        unit = with_advisor(replace(facts.unit, runtime=RuntimeFacts("static-pod")))
+        plan.run.survey = {**plan.run.survey, name(0): replace(facts, unit=unit)}
+    assert [change.components for change in plan.plane.stop_for_member_restart(name(0))] == stopped
