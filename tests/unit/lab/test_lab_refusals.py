@@ -5,7 +5,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from lab import Lab, LabError, Spec, cli, inotify, machine, requirements, rootfs, saved, state
+from lab import Lab, LabError, Spec, cli, disks, inotify, machine, requirements, rootfs, saved, state
 from lab.spec import Host
 
 ROOT_ONLY = "lab: The lab must be run as root: it boots hosts, mounts file systems and creates a bridge."
@@ -105,3 +105,9 @@ def test_a_reserved_data_directory_is_rejected(path: str) -> None:
 @pytest.mark.parametrize("path", ["/var/lib/etcd", "/var/lib/etcd/", "/var/lib/etcd/data", "/srv/etcd", "/data/etcd"])
 def test_an_ordinary_data_directory_is_accepted(path: str) -> None:
     Spec(data_dir=path).validate()
+
+
+def test_the_disk_of_this_machine_is_never_filled(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(disks.os, "posix_fallocate", lambda *arguments: pytest.fail("space was allocated"))
+    with pytest.raises(LabError, match="has no disk of its own"):
+        disks.fill(tmp_path)
