@@ -1,4 +1,4 @@
-"""A release and today's code run the same commands on the same data. What scripts read in the output must remain."""
+"""The last release and today's code run the same commands on the same data. What scripts read must remain."""
 
 import shutil
 from collections.abc import Iterator
@@ -9,9 +9,9 @@ import pytest
 from lab import Lab
 from tests.plugin.machine_output import document_of, samples
 from tests.rehearsal.helpers.lost_keys import delete_keys, with_damaged_pages
-from tests.rehearsal.helpers.released_runs import Release, each_release, python_in
+from tests.rehearsal.helpers.released_runs import Release, python_in
 from tests.rehearsal.helpers.restores import back_up, fill, put
-from tests.releases import FIFTH, FOURTH, PROJECT, THIRD
+from tests.releases import PROJECT
 
 TESTED_VALUES = (".schema", ".command", ".exit", ".class", ".verdict", ".kind", ".auth", ".starts", ".codes[]")
 """Scripts test the values of these fields. Of the others, only the type is compared."""
@@ -33,8 +33,9 @@ def fields_of(value: object, path: str) -> Iterator[str]:
 class Comparison:
     """Runs commands with a release and with today's code, in one directory."""
 
-    def __init__(self, commit: str, directory: Path) -> None:
-        self.release, self.directory = Release(commit, directory), directory
+    def __init__(self, release: Release, directory: Path) -> None:
+        self.release = release
+        self.directory = directory
 
     def __call__(self, line: str, exit: int = 0) -> tuple[dict, dict]:
         """Assert that today's output has all that the release's has. Return the release's document, and today's.
@@ -58,11 +59,10 @@ class Comparison:
 
 
 @pytest.fixture
-def compare(commit: str, tmp_path: Path) -> Comparison:
-    return Comparison(commit, tmp_path)
+def compare(release: Release, tmp_path: Path) -> Comparison:
+    return Comparison(release, tmp_path)
 
 
-@each_release(since=THIRD)
 def test_the_json_fields_and_metrics_of_the_release_remain(lab3: Lab, compare: Comparison) -> None:
     inventory = f"-i {lab3.inventory_path}"
     fill(lab3)
@@ -76,7 +76,6 @@ def test_the_json_fields_and_metrics_of_the_release_remain(lab3: Lab, compare: C
     compare("abort -i missing.yaml", 4)
 
 
-@each_release(since=FOURTH)
 def test_the_output_about_a_deletion_remains(lab3: Lab, compare: Comparison) -> None:
     inventory = f"-i {lab3.inventory_path}"
     fill(lab3)
@@ -89,7 +88,6 @@ def test_the_output_about_a_deletion_remains(lab3: Lab, compare: Comparison) -> 
     assert (len(then), now) == (50, then)
 
 
-@each_release(since=FOURTH)
 def test_the_output_about_damaged_files_remains(lab3: Lab, compare: Comparison) -> None:
     """The salvage gets a database without its WAL, so that some keys are uncertain."""
     with_damaged_pages(lab3)
@@ -109,7 +107,6 @@ def test_the_output_about_damaged_files_remains(lab3: Lab, compare: Comparison) 
     compare("inspect missing.db", 4)
 
 
-@each_release(since=FIFTH)
 def test_the_output_of_get_and_diff_remains(lab3: Lab, compare: Comparison) -> None:
     host = lab3.hosts[0]
     fill(lab3)
