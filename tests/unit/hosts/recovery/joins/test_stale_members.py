@@ -23,7 +23,7 @@ from requorum.hosts.recovery.joins.stale_members import (
 )
 from requorum.hosts.survey.surveyor import ReprovisionedError, Surveyor, foreign_urls
 from requorum.inventory import Etcd, EtcdHost, Inventory, Ssh
-from requorum.remote import ConnectionLostError, Remote, RemoteError, UnreachableError
+from requorum.remote import ConnectionLostError, Remote, RemoteError, UnexpectedOutputError, UnreachableError
 from requorum.remote.dialler import Dialler
 from requorum.run.unknown import UnreachableHost
 from requorum.run.verdict import Verdict
@@ -287,3 +287,19 @@ def test_etcd_must_not_listen_on_a_removed_host_that_ssh_cannot_reach() -> None:
     assert f"127.0.0.2:{port}" in problem.summary
     assert f"{name(1)} cannot be inspected" in problem.summary
     assert check_unreachable_stopped(forced) == []
+
+
+def test_a_returned_host_that_cannot_be_read_does_not_hide_the_other(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Fencing one host is enough to end an old quorum of two."""
+
+    def survey_all(surveyor: Surveyor, _: object) -> dict[str, HostFacts]:
+        if name(2) in surveyor.remotes:
+            raise UnexpectedOutputError(name(2), expected="etcd.conf", found="no such file", advice="")
+        return {name(0): facts(0), name(1): facts(1)}
+
+    monkeypatch.setattr(Surveyor, "all", survey_all)
+    run = cluster(closed()).run
+    run.surveyor = replace(run.surveyor, remotes=dict.fromkeys(builders.names(0, 1, 2), cast("Remote", None)))
+    survey = stale_members._survey_again(run)
+    assert isinstance(survey[name(1)], HostFacts)
+    assert isinstance(survey[name(2)], UnreachableHost)
