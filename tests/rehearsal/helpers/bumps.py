@@ -2,6 +2,9 @@
 
 from lab import Lab
 from lab.load import Load, numbered_writes
+from requorum.audit.journal.records import Noted
+from tests.rehearsal.helpers.journals import step_name
+from tests.rehearsal.helpers.killed_runs import entries
 from tests.rehearsal.helpers.restores import put
 from tests.rehearsal.helpers.runbook_runs import Done, assert_outcome, count_bumps
 
@@ -52,5 +55,12 @@ def lowest_revision(load: Load) -> int:
     return min(write.revision for write in load.writes if write.revision is not None)
 
 
-def assert_recovered(done: Done, verdict: str, *says: str) -> None:
-    assert_outcome(done, exit=0, outcome="recovered", verdict=verdict, says=says)
+def assert_recovered(done: Done, verdict: str) -> None:
+    assert_outcome(done, exit=0, outcome="recovered", verdict=verdict)
+
+
+def assert_fully_compared(done: Done) -> None:
+    """Assert that the survivor was compared with its backup. That step writes a note only if it leaves out some keys."""
+    assert "compare_with_backup" in done.passed_steps, done.output
+    notes = [entry.record for entry in entries(done) if isinstance(entry.record, Noted)]
+    assert [note.text for note in notes if step_name(note.step) == "compare_with_backup"] == []

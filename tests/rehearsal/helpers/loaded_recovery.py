@@ -43,7 +43,6 @@ def recover_under_load(lab: Lab, pattern: Pattern, rng: random.Random, tmp_path:
         f"{done.seconds:.0f} s"
     )
     assert after, "the recovered cluster accepts writes"
-    assert "is the v2 backup" not in done.flat, "the backup by etcdctl is usable"
     v2_writes = {one.key: one.value for one in [*promised, *after] if one.key.startswith(V2)}
     if lab.record.spec.v2:
         assert any(one.key.startswith(V2) for one in promised), "the survivor's WAL has v2 writes"

@@ -1,7 +1,6 @@
 """Simulate power losses, and work out from the remaining members' own files what a recovery must preserve."""
 
 import random
-import re
 import shutil
 from collections.abc import Sequence
 from dataclasses import dataclass
@@ -20,6 +19,8 @@ from tests.real_etcd.tail_host import LocalHost, facts_of, read
 from tests.real_etcd.tail_images import KINDS, Newest
 from tests.real_etcd.tail_images import commit_below as commit_below
 from tests.real_etcd.tail_oracle import begins_with_first_entry, keys_in_log, v2_keys_in_log
+from tests.rehearsal.helpers.journals import step_name
+from tests.rehearsal.helpers.killed_runs import changes
 from tests.rehearsal.helpers.runbook_runs import Done
 from tests.stored_keys import keys_at
 from tests.unit.etcd.wal_writer import read_entries
@@ -93,9 +94,7 @@ def index_of_last_entry_with(data: Path, text: bytes) -> int:
 
 def assert_tail_kept(done: Done) -> None:
     """Assert that the survivor had WAL entries above its commit index, so that step 41 had to try them on a copy."""
-    found = re.search(r"Candidate \S+: last entry (\d+) of term \d+, commit index (\d+)", done.flat)
-    assert found, done.output
-    assert int(found[1]) > int(found[2]), found[0]
+    assert "commit_wal" in {step_name(change.step) for change in changes(done)}, done.output
 
 
 @dataclass(frozen=True)

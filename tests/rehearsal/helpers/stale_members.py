@@ -1,13 +1,13 @@
 """Bring removed members back with their old data, and judge what becomes of them."""
 
 import re
-from collections.abc import Callable
+from contextlib import closing
 from pathlib import Path
 
-from lab import Lab
+from lab import Lab, writer
 from lab.parallel import in_parallel
 from lab.writer import Write
-from tests.rehearsal.helpers.hazards import wait_state
+from tests.rehearsal.helpers.hazards import firewall, wait_state
 from tests.rehearsal.helpers.runbook_runs import (
     Done,
     assert_cluster_complete,
@@ -20,36 +20,15 @@ from tests.rehearsal.helpers.runbook_runs import (
 )
 from tests.rehearsal.helpers.sabotage import sabotaged
 
-Labs = Callable[..., Lab]
-
 SURVIVOR = "etcd-0"
 LOST = ["etcd-1", "etcd-2"]
-DO_NOT_FORCE = (
-    "Do not force a new cluster manually. To undo the changes so far, run `pytest runbook/ --abort --inventory"
-)
-REVISIONS_NOTE = re.compile(
-    r"note 47 (\S+): The removed member is at revision \d+, the survivor at \d+\.".replace(" ", r"\s+")
-)
-"""Matches the note of step 47, however it is wrapped, and captures the host."""
-RESTORED = "Every host is back in its original state."
-
-
-def lab_and_lost(labs: Labs, members: int) -> tuple[Lab, list[str]]:
-    """Return a lab with that many members, and all its hosts except the survivor."""
-    lab = labs() if members == 3 else labs(members=members)
-    return lab, [host.short for host in lab.hosts[1:]]
+OLD_KEYS = 30
 
 
 def power_off_and_declare_lost(lab: Lab, folder: Path, lost: list[str] = LOST) -> tuple[list[Write], Path]:
     """Power these hosts off and declare them lost. Return the writes and the inventory."""
     writes = broken(lab, lost, "dead")
     return writes, declared_lost(lab, lost, folder / "inventory.yaml")
-
-
-def killed(lab: Lab, point: str, inventory: Path, how: str = "before") -> None:
-    """Kill a run with SIGKILL just before or after this change."""
-    done = sabotaged(lab, {"point": point, "how": how}, inventory=inventory)
-    assert done.returncode == -9, done.stdout
 
 
 def with_uncommitted_writes(lab: Lab, folder: Path) -> tuple[list[Write], Path]:
@@ -75,19 +54,36 @@ def boot_until_rejected(lab: Lab, old: list[str]) -> None:
         wait_state(lab, host, "inactive")
 
 
-def assert_fenced_last(lab: Lab, done: Done, old: list[str]) -> None:
-    """Assert that the run during which these hosts came back has fenced them."""
-    for host in old:
-        assert f"{host}.example.com came back and is now fenced" in done.flat
-        assert not lab.run(host, "systemctl start etcd; pidof etcd", check=False).stdout
+def start_old_quorum(lab: Lab, hosts: list[str]) -> None:
+    """Cut the survivor off, boot these hosts, and write OLD_KEYS keys to the quorum that they form."""
+    firewall(lab, SURVIVOR, both_ways=True)
+    lab.boot(*hosts)
+    lab.wait_healthy(hosts)
+    with closing(lab.client(hosts[0])) as client:
+        for number in range(OLD_KEYS):
+            client.put(b"old/%d" % number, b"theirs")
 
 
-def assert_rejoined(lab: Lab, done: Done, writes: list[Write], old: list[str], *says: str) -> None:
-    """Assert that all hosts are members, and that the run reported both revisions for each host in `old`."""
-    number = len(lab.hosts)
-    assert_outcome(
-        done, exit=0, outcome="recovered", verdict="unfinished", says=[f"{number} of {number} members", *says]
-    )
-    assert sorted(REVISIONS_NOTE.findall(done.output)) == [f"{host}.example.com" for host in old], done.output
+def is_running(lab: Lab, host: str) -> bool:
+    return bool(lab.run(host, "pidof etcd", check=False).stdout)
+
+
+def assert_rejoined(lab: Lab, done: Done, writes: list[Write], *, lost_keys: int) -> None:
+    """Assert that all hosts are members again, and that the writes of the removed members were counted but not merged."""
+    assert_outcome(done, exit=0, outcome="recovered", verdict="unfinished")
+    assert {"compare_stale_member", "list_discarded_keys"} <= done.passed_steps
+    assert done.summary["lost_keys"] == lost_keys, done.output
+    assert [key for key in writer.read_all(lab, SURVIVOR) if key.startswith(b"old/")] == []
     assert_cluster_complete(lab, writes)
     assert left_behind(lab) == []
+
+
+REVISIONS_NOTE = re.compile(
+    r"note 47 (\S+): The removed member is at revision \d+, the survivor at \d+\.".replace(" ", r"\s+")
+)
+
+
+def killed(lab: Lab, point: str, inventory: Path, how: str = "before") -> None:
+    """Kill a run with SIGKILL just before or after this change."""
+    done = sabotaged(lab, {"point": point, "how": how}, inventory=inventory)
+    assert done.returncode == -9, done.stdout

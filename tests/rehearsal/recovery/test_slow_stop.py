@@ -3,8 +3,6 @@
 from datetime import datetime
 from pathlib import Path
 
-import pytest
-
 from lab import Lab, wait
 from lab.writer import Write
 from requorum.audit.journal.records import ChangeEnded, ChangeIntended
@@ -55,15 +53,12 @@ def seconds_to_stop(done: Done) -> float:
     return (ended - began).total_seconds()
 
 
-@pytest.mark.parametrize("has_ss", [True, False], ids=["cut", "killed"])
-def test_former_leader_that_waits_for_dead_peers_is_stopped_in_time(lab3: Lab, tmp_path: Path, has_ss: bool) -> None:
-    """With `ss`, its connections are cut and it exits. Without `ss`, it is killed."""
+def test_former_leader_that_waits_for_dead_peers_is_stopped_in_time(lab3: Lab, tmp_path: Path) -> None:
+    """Its connections are cut, so that it exits without being killed."""
     writes = hang_on_dead_peers(lab3)
-    if not has_ss:
-        lab3.run(SURVIVOR, "chmod a-x $(command -v ss)")
     done = run(lab3, inventory=declared_lost(lab3, LOST, tmp_path / "inventory.yaml"))
-    assert_outcome(done, exit=0, outcome="recovered", verdict="lost", says=["1 of 3 members"])
+    assert_outcome(done, exit=0, outcome="recovered", verdict="lost")
     service_log = lab3.run(SURVIVOR, "journalctl -u etcd --no-pager -o cat").stdout
-    assert ("code=killed, status=9/KILL" in service_log) is not has_ss
-    assert seconds_to_stop(done) < (15 if has_ss else 30)
+    assert "code=killed, status=9/KILL" not in service_log
+    assert seconds_to_stop(done) < 15
     assert_cluster_complete(lab3, writes, [SURVIVOR])

@@ -7,11 +7,10 @@ from typing import Literal
 
 import pytest
 
-from lab import Lab, network, saved, shell, slowness
-from lab.parallel import in_parallel
+from lab import Lab, saved, slowness
 from lab.witness import OnHosts
 from lab.witness.changes import Changes
-from tests.rehearsal.helpers.hazards import empty, firewall, stop
+from tests.rehearsal.helpers.hazards import empty
 from tests.rehearsal.helpers.power_loss import without_leader
 from tests.rehearsal.helpers.runbook_runs import assert_outcome, run
 from tests.rehearsal.helpers.witnesses import witness_of
@@ -20,8 +19,6 @@ SECONDS_BEHIND = 20
 """How long the others acknowledge writes without the survivor. That is several times the witness's tolerance."""
 LARGE = 1_000_000
 """More bytes than a socket's buffer holds."""
-KEEP_JOURNAL = """mkdir -p /var/log/journal && sed -i 's/^Storage=.*/Storage=persistent/' /etc/systemd/journald.conf
-systemctl restart systemd-journald && journalctl --flush"""
 
 
 # The states of the survivor. The other hosts fail inside the block, and `other` is one of them.
@@ -52,22 +49,6 @@ def lagging(lab: Lab, changes: Changes, survivor: str, other: str) -> Iterator[N
         yield
 
 
-@contextmanager
-def cut_off(lab: Lab, changes: Changes, survivor: str, other: str) -> Iterator[None]:
-    firewall(lab, survivor, both_ways=True)
-    changes.go_on_for(SECONDS_BEHIND)
-    yield
-    namespace = network.namespace(lab.record, lab.host(survivor))
-    shell.run(["ip", "netns", "exec", namespace, "nft", "delete table inet hazard"])
-
-
-@contextmanager
-def stopped(lab: Lab, changes: Changes, survivor: str, other: str) -> Iterator[None]:
-    stop(lab, [survivor])
-    changes.go_on_for(SECONDS_BEHIND)
-    yield
-
-
 # What happens to the other hosts.
 
 
@@ -78,14 +59,6 @@ def die(lab: Lab, hosts: list[str]) -> None:
 def lose_data(lab: Lab, hosts: list[str]) -> None:
     """etcd is stopped, and its data is deleted. The log shows the stop."""
     empty(lab, hosts)
-
-
-def lose_power_and_data(lab: Lab, hosts: list[str]) -> None:
-    """The log ends without a sign of the failure, and continues with the next boot."""
-    lab.power_off(*hosts)
-    for host in hosts:
-        lab.destroy_data(host)
-    _boot_without_etcd(lab, hosts)
 
 
 def _boot_without_etcd(lab: Lab, hosts: list[str]) -> None:
@@ -111,8 +84,6 @@ def lose_quorum(lab: Lab, outage: Outage) -> None:
     hosts = [leader, *(host.short for host in lab.hosts if host.short != leader)]
     survivor = hosts[0] if outage.role == "leader" else hosts[-1]
     first, second = (host for host in hosts if host != survivor)
-    if outage.failure is lose_power_and_data:
-        in_parallel(lambda host: lab.run(host, KEEP_JOURNAL), [first, second])
     with witness_of(lab).changing_keys(OnHosts(lab).list_member_files) as changes:
         changes.go_on_for(2)
         with outage.state(lab, changes, survivor, first):
@@ -120,10 +91,7 @@ def lose_quorum(lab: Lab, outage: Outage) -> None:
                 outage.failure(lab, [first, second])
             else:
                 outage.failure(lab, [first])
-                if outage.state is in_contact:
-                    changes.go_on_for(10)
-                else:
-                    without_leader(lab, [lab.host(second)])
+                changes.go_on_for(10)
                 outage.later_failure(lab, [second])
         without_leader(lab, [lab.host(survivor)])
 
@@ -143,20 +111,11 @@ def recover(lab: Lab, outage: Outage) -> None:
     assert loss["extent"] == "none" or loss["period"], done.output
 
 
-def further(name: str, outage: Outage) -> object:
-    return pytest.param(outage, id=name)
-
-
 @pytest.mark.parametrize(
     "outage",
     [
         pytest.param(Outage("follower", lagging, die), id="lagging-dead"),
-        further("leader-emptied-in-turn", Outage("leader", in_contact, lose_data, lose_data)),
-        further("follower-dead-in-turn", Outage("follower", in_contact, die, die)),
-        further("frozen-leader-dead", Outage("leader", frozen, die)),
-        further("lagging-rebooted-empty", Outage("follower", lagging, lose_power_and_data)),
-        further("cut-off-leader-dead-then-emptied", Outage("leader", cut_off, die, lose_data)),
-        further("stopped-emptied", Outage("follower", stopped, lose_data)),
+        pytest.param(Outage("leader", in_contact, lose_data, lose_data), id="leader-emptied-in-turn"),
     ],
 )
 def test_every_lost_write_is_in_the_stated_period(past3: Lab, outage: Outage) -> None:

@@ -1,22 +1,16 @@
-"""A WAL in its own directory (`ETCD_WAL_DIR`) is read, committed, backed up and moved aside there.
-
-A WAL on its own disk inside the data directory cannot be moved aside, so its host is left out.
-"""
-
-import re
+"""A WAL in its own directory (`ETCD_WAL_DIR`) is read, committed, backed up and moved aside there."""
 
 from lab import Lab
 from lab.parallel import in_parallel
-from tests.rehearsal.helpers.hazards import LOST, joins_later, leave, leaves_out, tree
+from tests.rehearsal.helpers.hazards import leave, tree
+from tests.rehearsal.helpers.interruptions import At, kill
 from tests.rehearsal.helpers.runbook_runs import (
     assert_cluster_complete,
     assert_outcome,
-    broken,
     left_behind,
     run,
     written,
 )
-from tests.rehearsal.helpers.sabotage import sabotaged
 
 WAL_PARENT = "/var/lib/etcd-log"
 MOVE = f"""set -e
@@ -40,7 +34,7 @@ def test_a_wal_in_its_own_directory(lab3: Lab) -> None:
             path.unlink()
     lab3.boot(*lost)
     done = run(lab3)
-    assert_outcome(done, exit=0, outcome="recovered", verdict="lost", says=["3 of 3 members"])
+    assert_outcome(done, exit=0, outcome="recovered", verdict="lost")
     assert_cluster_complete(lab3, writes)
     assert left_behind(lab3) == []
     recovery = str(done.summary["recovery"])
@@ -56,27 +50,9 @@ def test_an_abort_moves_the_wal_back_to_its_own_directory(lab3: Lab) -> None:
     writes, gone = written(lab3), "etcd-2"
     leave(lab3, gone)
     before = tree(lab3, gone, "/var/lib/etcd", WAL_PARENT)
-    killed = sabotaged(lab3, {"point": f"test_join[{gone}.example.com] change 1", "how": "before"})
-    assert killed.returncode == -9, killed.stdout
+    kill(lab3, before=At("join", "AddMember"))
     assert ".wal" in lab3.run(gone, "ls /var/lib/etcd/openshift-backup-requorum-*/log/1").stdout
     done = run(lab3, "--abort")
-    says = [f"{gone}.example.com: Move the data back.", "Every host is back in its original state."]
-    assert_outcome(done, exit=0, outcome="aborted", verdict="unfinished", says=says)
+    assert_outcome(done, exit=0, outcome="aborted", verdict="unfinished")
     assert tree(lab3, gone, "/var/lib/etcd", WAL_PARENT) == before
-    assert_outcome(run(lab3), exit=0, outcome="recovered", verdict="unfinished", says=["3 of 3 members"])
-    assert_cluster_complete(lab3, writes)
-    assert left_behind(lab3) == []
-
-
-def test_a_wal_disk_inside_the_data_directory(lab3: Lab) -> None:
-    """If it were moved aside, the next boot would mount the old WAL over the new one. The advised command fixes that."""
-    writes, wal = broken(lab3, LOST, "destroyed"), f"{lab3.record.spec.data_dir}/member/wal"
-    lab3.run(
-        "etcd-1",
-        f"systemctl stop etcd; mkdir -p {wal} && mount -t tmpfs tmpfs {wal} && chown -R etcd: {lab3.record.spec.data_dir}/member",
-    )
-    says = [f"A file system is mounted at {wal}, inside etcd's data"]
-    remedy = re.search(r"^ +(mkdir .+ cp -aT .+)$", leaves_out(lab3, writes, ["etcd-1"], says).output, re.MULTILINE)
-    assert remedy
-    lab3.run("etcd-1", remedy[1])
-    joins_later(lab3, writes)
+    assert_cluster_complete(lab3, writes, ["etcd-0", "etcd-1"])

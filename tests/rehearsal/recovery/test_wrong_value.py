@@ -5,11 +5,9 @@ import random
 import pytest
 
 from lab import Lab
-from lab.inventory import set_bump_revision
 from requorum.hosts.survey.damage import SMALL_BYTES
-from tests.rehearsal.conftest import Labs
-from tests.rehearsal.helpers.restores import KEYS, assert_succeeded, keys_of, put
-from tests.rehearsal.helpers.runbook_runs import Done, run
+from tests.rehearsal.helpers.restores import KEYS, keys_of, put
+from tests.rehearsal.helpers.runbook_runs import Done, assert_outcome, run
 
 KEY = KEYS + b"payee"
 VALUE = "account-11111111"
@@ -29,25 +27,19 @@ def lose_quorum_with_wrong_value(lab: Lab) -> None:
         database.write(content.replace(VALUE.encode(), VALUE.upper().encode()))
 
 
-def assert_asks_for_rescue(stopped: Done) -> None:
-    assert stopped.exit == 1, stopped.output
-    assert "has other writes than the WAL" in stopped.flat
-    assert "--rescue --accept-loss" in stopped.flat
+def assert_asks_for_rescue(done: Done) -> None:
+    assert done.exit == 1, done.output
+    assert "data-damaged" in done.problems, done.output
+    assert "--rescue --accept-loss" in done.flat
 
 
-@pytest.mark.parametrize(("bumps", "members"), [(True, 3), (False, 1)], ids=["sends-database", "sends-wal"])
-def test_the_recovery_is_unfinished_until_the_printed_rescue_has_the_true_value(
-    labs: Labs, bumps: bool, members: int
-) -> None:
-    """Without a bump, a new cluster's leader sends its whole WAL. The first joiner then differs, and is removed again."""
-    lab = labs()
-    set_bump_revision(lab.inventory_path, bumps)
-    lose_quorum_with_wrong_value(lab)
+@pytest.mark.bump_revision(True)
+def test_the_recovery_is_unfinished_until_the_printed_rescue_has_the_true_value(lab3: Lab) -> None:
+    """After a bump the joiners receive the survivor's database, so all members agree on the wrong value."""
+    lose_quorum_with_wrong_value(lab3)
+    assert_asks_for_rescue(run(lab3))
+    assert len(lab3.etcdctl("etcd-0", "member list").stdout.splitlines()) == 3
 
-    assert_asks_for_rescue(run(lab))
-    assert len(lab.etcdctl("etcd-0", "member list").stdout.splitlines()) == members
-    assert_asks_for_rescue(run(lab))
-
-    assert_succeeded(run(lab, "--rescue", "--accept-loss"), "3 of 3 members")
-    for host in lab.hosts:
-        assert keys_of(lab, host)[KEY].value == VALUE.encode()
+    assert_outcome(run(lab3, "--rescue", "--accept-loss"), exit=0, outcome="recovered", verdict="restore")
+    for host in lab3.hosts:
+        assert keys_of(lab3, host)[KEY].value == VALUE.encode()

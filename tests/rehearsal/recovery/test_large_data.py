@@ -1,0 +1,150 @@
+"""The usual Kubernetes recovery: the database is large, so its copies are bumped, saved and fetched in the background."""
+
+import json
+import random
+import re
+from contextlib import closing, suppress
+from pathlib import Path
+
+import pytest
+
+from lab import Lab, LabError, wait, writer
+from lab.writer import Write
+from requorum.audit.journal.records import BackupVerified, ChangeEnded, Noted
+from requorum.audit.plan_comparison import compare
+from requorum.etcd.bump import MARGIN
+from requorum.hosts.changes import sandbox
+from requorum.hosts.changes.archive import find_fault
+from requorum.hosts.procedures.bump.early_copy import SMALLEST_BYTES
+from tests.rehearsal.conftest import Labs
+from tests.rehearsal.helpers.approvals import approve
+from tests.rehearsal.helpers.bumps import (
+    LOST,
+    POD,
+    SURVIVOR,
+    assert_fully_compared,
+    assert_recovered,
+    bumps_on,
+    lowest_revision,
+    writing,
+)
+from tests.rehearsal.helpers.hazards import wrap_etcdctl
+from tests.rehearsal.helpers.interruptions import At, kill
+from tests.rehearsal.helpers.journals import step_name
+from tests.rehearsal.helpers.killed_runs import entries
+from tests.rehearsal.helpers.runbook_runs import (
+    Done,
+    assert_cluster_complete,
+    assert_outcome,
+    left_behind,
+    run,
+    written,
+)
+
+pytestmark = pytest.mark.bump_revision(True)
+
+ADOPTED = "#: stage the copy that was made in the background"
+EXPORTS = ("| cksum", "next_page")
+UNCOMMITTED = b"/registry/pods/default/uncommitted"
+DATA_ARCHIVE = f"{SURVIVOR}.example.com-data.tar.gz"
+SNAPSHOT_ARCHIVE = f"{SURVIVOR}.example.com-snapshot-after.tar.gz"
+FIRST_SNAPSHOT_FAILS = """#!/bin/sh
+case "$*" in *"snapshot save"*) ! mkdir /run/failed-once 2>/dev/null || exit 1;; esac
+exec /usr/bin/etcdctl.real "$@"
+"""
+
+
+def lose_quorum(lab: Lab) -> list[Write]:
+    """Fill a cluster as Kubernetes does, with a compaction and later history. The survivor has an uncommitted write."""
+    generator = random.Random(1)
+    with closing(lab.client(SURVIVOR, 30)) as client:
+        for number in range(SMALLEST_BYTES // 1_000_000 + 2):
+            revision = client.put(b"/registry/secrets/default/%d" % number, generator.randbytes(1_000_000))
+        lab.etcdctl(SURVIVOR, f"compact --physical {revision}")
+        client.put(POD, b"an older pod")
+        client.put(POD, b"a pod")
+    writes = written(lab, 20)
+    lab.lead(SURVIVOR)
+    with closing(lab.client(SURVIVOR, 1)) as client:
+        wait.until(client.healthy, "the survivor leads", 30)
+        lab.power_off(*LOST)
+        with suppress(LabError):
+            client.put(UNCOMMITTED, b"timed out")
+        wait.until(lambda: not client.has_leader(), "the survivor has no leader", 30)
+    lab.boot(*LOST, wipe=True)
+    return writes
+
+
+def commands_of(done: Done) -> str:
+    records = map(json.loads, done.journal.read_text(encoding="utf-8").splitlines())
+    return "\n".join(record.get("command", "") for record in records)
+
+
+def snapshot_results(done: Done) -> list[tuple[str, str]]:
+    """Return the step and the result of each attempt to save a snapshot."""
+    ended = [entry.record for entry in entries(done) if isinstance(entry.record, ChangeEnded)]
+    return [(step_name(change.step), change.result) for change in ended if "snapshot save" in change.shown]
+
+
+def assert_whole(lab: Lab, writes: list[Write], done: Done) -> None:
+    assert_recovered(done, "lost")
+    assert_fully_compared(done)
+    assert_cluster_complete(lab, writes)
+    assert UNCOMMITTED in writer.read_all(lab, SURVIVOR)
+    assert bumps_on(lab, LOST[0]) == 1
+    assert not list(lab.data_directory(SURVIVOR).glob("*-bump.*")), "a staged copy is left"
+    assert find_fault(done.copies / SNAPSHOT_ARCHIVE) == ""
+    assert left_behind(lab) == []
+
+
+def assert_data_fetched_after_the_first_write(done: Done) -> None:
+    assert find_fault(done.copies / DATA_ARCHIVE) == ""
+    events = []
+    for entry in entries(done):
+        match entry.record:
+            case Noted(topic="writable"):
+                events.append("writable")
+            case BackupVerified(copy=copy) if copy.endswith(DATA_ARCHIVE):
+                events.append("fetched")
+    assert events == ["writable", "fetched"]
+
+
+def test_no_copy_keeps_the_cluster_down_and_no_key_is_exported(labs: Labs, tmp_path: Path) -> None:
+    """The run follows an approved plan, and the inventory asks for every backup on the control node."""
+    lab = labs(release="trixie")
+    writes = lose_quorum(lab)
+    inventory = tmp_path / "inventory.yaml"
+    text = re.sub(r"(?m)^backup:.*\n( .*\n)*", "", lab.inventory_path.read_text(encoding="utf-8"))
+    inventory.write_text(text + "backup: {fetch: all}\n", encoding="utf-8")
+    plan = approve(lab, tmp_path / "plan.json", inventory)
+    with writing(lab) as load:
+        done = run(lab, plan, inventory=inventory)
+    assert_whole(lab, writes, done)
+    assert not compare(entry.record for entry in entries(done)).deviations
+    commands = commands_of(done)
+    assert ADOPTED in commands, done.output
+    assert [text for text in EXPORTS if text in commands] == []
+    assert lowest_revision(load) > MARGIN, "a client was served before the bump"
+    assert snapshot_results(done) == [("join", "done"), ("fresh_snapshot", "held")]
+    assert_data_fetched_after_the_first_write(done)
+
+
+def test_faults_in_the_background_cost_only_time(lab3: Lab) -> None:
+    """The sandbox of the early copy is killed, and the early snapshot fails. Later steps make both again."""
+    writes = lose_quorum(lab3)
+    wrap_etcdctl(lab3, FIRST_SNAPSHOT_FAILS)
+    kill_first_sandbox = f"until pid=$(pidof -s {sandbox.NAME}); do sleep 0.01; done; kill -9 $pid"
+    lab3.run(SURVIVOR, "cat > /root/kill-sandbox && systemd-run bash /root/kill-sandbox", stdin=kill_first_sandbox)
+    done = run(lab3)
+    assert_whole(lab3, writes, done)
+    assert ADOPTED not in commands_of(done)
+    assert snapshot_results(done) == [("join", "failed"), ("fresh_snapshot", "done")]
+
+
+def test_an_abort_discards_the_early_copy(lab3: Lab) -> None:
+    """The run is killed right after its backup, while the host may still be working on the copy."""
+    lose_quorum(lab3)
+    kill(lab3, after=At("fence", "StopEtcd"))
+    assert list(lab3.data_directory(SURVIVOR).glob("*-bump.*"))
+    assert_outcome(run(lab3, "--abort"), exit=0, outcome="aborted", verdict="lost")
+    assert not list(lab3.data_directory(SURVIVOR).glob("*-bump*"))
