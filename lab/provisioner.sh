@@ -7,9 +7,6 @@ directory=$2
 
 create_volume() {
   mkdir -p "$directory/$volume"
-  if [ "$class" = small ] && ! mountpoint -q "$directory/$volume"; then
-    mount -t tmpfs -o "mode=755,size=$(numfmt --from=auto "$size")" tmpfs "$directory/$volume"
-  fi
   # The kubelet applies fsGroup to a local volume, but not to a hostPath.
   kubectl apply --server-side --validate=false -f - <<END
 apiVersion: v1
@@ -29,9 +26,6 @@ END
 }
 
 delete_volume() {
-  if mountpoint -q "$directory/$volume"; then
-    umount --lazy "$directory/$volume"
-  fi
   rm -rf "${directory:?}/$volume"
   kubectl delete persistentvolume "$volume" --ignore-not-found --wait=false
 }
@@ -48,7 +42,7 @@ while IFS='|' read -r event uid namespace claim selected class size modes bound;
   volume=pvc-$uid
   if [ "$event" = DELETED ]; then
     delete_volume
-  elif [[ $class =~ ^(local|small)$ && -z $bound && -z ${created[$uid]:-} ]]; then
+  elif [[ $class == local && -z $bound && -z ${created[$uid]:-} ]]; then
     create_volume
     created[$uid]=yes
   fi

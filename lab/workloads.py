@@ -19,8 +19,6 @@ TOOLS_IMAGE = "lab.invalid/busybox:1"
 """An image whose only file is a static /usr/local/bin/busybox."""
 VOLUMES = "/srv/volumes"
 DEFAULT_CLASS = "local"
-SMALL_CLASS = "small"
-"""A volume of this storage class has exactly the requested size. It is a tmpfs, so a power loss empties it."""
 RECIPE = 1
 """Increment this when `install` changes anything other than the text of a file."""
 
@@ -117,7 +115,7 @@ def install(lab: LabHosts) -> None:
         shutil.copy(lab.path_on(first, _ADMIN), lab.path_on(node, _ADMIN))
     for node in lab.record.kubelets:
         _prepare_node(lab, node, programs)
-    _create_storage_classes(lab, first)
+    _create_storage_class(lab, first)
     kubernetes.kubectl(lab, first, "taint", "node", first.name, "node-role.kubernetes.io/control-plane-")
     kubernetes.kubectl(lab, first, "wait", "--for=condition=Ready", "nodes", "--all", "--timeout=2m", timeout=120)
 
@@ -165,16 +163,15 @@ def _prepare_node(lab: LabHosts, node: Host, programs: Path) -> None:
     import_image(lab, node, programs / "busybox.tar")
 
 
-def _create_storage_classes(lab: LabHosts, control_plane: Host) -> None:
-    for name, is_default in ((DEFAULT_CLASS, "true"), (SMALL_CLASS, "false")):
-        storage_class = {
-            "apiVersion": "storage.k8s.io/v1",
-            "kind": "StorageClass",
-            "metadata": {"name": name, "annotations": {"storageclass.kubernetes.io/is-default-class": is_default}},
-            "provisioner": "lab.invalid/local",
-            "volumeBindingMode": "WaitForFirstConsumer",
-        }
-        lab.run(control_plane, f"{kubernetes.KUBECTL} create --validate=false -f -", stdin=json.dumps(storage_class))
+def _create_storage_class(lab: LabHosts, control_plane: Host) -> None:
+    storage_class = {
+        "apiVersion": "storage.k8s.io/v1",
+        "kind": "StorageClass",
+        "metadata": {"name": DEFAULT_CLASS, "annotations": {"storageclass.kubernetes.io/is-default-class": "true"}},
+        "provisioner": "lab.invalid/local",
+        "volumeBindingMode": "WaitForFirstConsumer",
+    }
+    lab.run(control_plane, f"{kubernetes.KUBECTL} create --validate=false -f -", stdin=json.dumps(storage_class))
 
 
 def _fetch_programs() -> Path:

@@ -35,8 +35,6 @@ def render(options: Options, image: str, namespace: str) -> Manifest:
         if options.members > 1:
             manifest.set_env(ETCD_INITIAL_CLUSTER_STATE="new")
             manifest.container["lifecycle"] = {"preStop": {"exec": {"command": [f"{SCRIPTS}/prestop.sh"]}}}
-    if options.disaster_recovery:
-        _add_disaster_recovery(manifest)
     # This Service carries no traffic in the lab, but it gives each pod variables such as ETCD_PORT.
     ports = manifest.others[0]["spec"]["ports"]
     manifest.others.append(document("v1", "Service", "etcd", spec={"selector": _SELECTOR, "ports": ports}))
@@ -114,11 +112,3 @@ def _add_probes(manifest: Manifest, options: Options) -> None:
     patience = {"timeoutSeconds": 5, "failureThreshold": 5}
     manifest.container["readinessProbe"] = {**script, **patience, "periodSeconds": 10}
     manifest.container["livenessProbe"] = {**liveness, **patience, "periodSeconds": 30, "initialDelaySeconds": 60}
-
-
-def _add_disaster_recovery(manifest: Manifest) -> None:
-    claim = "etcd-snapshotter"
-    manifest.set_env(ETCD_DISASTER_RECOVERY="yes")
-    manifest.others.append(manifests.render_claim(claim, "ReadWriteMany"))
-    manifest.pod["volumes"].append({"name": "snapshot-volume", "persistentVolumeClaim": {"claimName": claim}})
-    manifest.container["volumeMounts"].append({"name": "snapshot-volume", "mountPath": "/snapshots"})

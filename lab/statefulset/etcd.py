@@ -3,7 +3,6 @@
 import json
 import os
 import signal
-import time
 from collections.abc import Callable
 from contextlib import closing
 from pathlib import Path
@@ -44,11 +43,7 @@ class Etcd:
         return self.namespace.request("GET", f"pods/etcd-{member}")
 
     def volume(self, member: int) -> Path:
-        """Return the directory through which this machine sees a member's claim or emptyDir."""
-        if "volumeClaimTemplates" not in self.statefulset()["spec"]:
-            pod = self.pod(member)
-            path = f"/var/lib/kubelet/pods/{pod['metadata']['uid']}/volumes/kubernetes.io~empty-dir/data"
-            return self.lab.path_on(pod["spec"]["nodeName"], path)
+        """Return the directory through which this machine sees a member's claim."""
         claim = self.namespace.request("GET", f"persistentvolumeclaims/data-etcd-{member}")
         node = claim["metadata"]["annotations"]["volume.kubernetes.io/selected-node"]
         return self.lab.path_on(node, f"{workloads.VOLUMES}/{claim['spec']['volumeName']}")
@@ -108,10 +103,6 @@ class Etcd:
         """Return the member list as one member knows it."""
         with closing(self.client(member)) as client:
             return [json.loads(entry) for entry in client.members()]
-
-    def save_periodic_snapshot(self) -> None:
-        """Save a snapshot where the chart's CronJob would. This requires `disaster_recovery`."""
-        self.etcdctl(self.find_serving(), "snapshot", "save", time.strftime("/snapshots/db-%Y-%m-%d_%H-%M"))
 
     def is_serving(self, member: int) -> bool:
         """Return whether the member serves a linearizable read."""

@@ -9,7 +9,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-from lab import disks, wait
+from lab import wait
 from lab.errors import LabError
 from lab.statefulset import processes
 from lab.statefulset.etcd import Etcd
@@ -40,13 +40,6 @@ def remove_member(etcd: Etcd, member: int) -> None:
     _change_members(etcd, member, "remove", f"{member_id:x}")
 
 
-def give_wrong_id(etcd: Etcd, member: int) -> None:
-    """Remove a member and add it again, so that the cluster expects another ID than its data has."""
-    urls = ",".join(_find_entry(etcd, member)["peerURLs"])
-    remove_member(etcd, member)
-    _change_members(etcd, member, "add", f"etcd-{member}", f"--peer-urls={urls}")
-
-
 def empty_volume(etcd: Etcd, *members: int) -> None:
     """Delete everything on the members' volumes."""
     with crashed(etcd, *members) as volumes:
@@ -58,14 +51,6 @@ def empty_volume(etcd: Etcd, *members: int) -> None:
                     path.unlink()
 
 
-def delete_claim(etcd: Etcd, *members: int) -> None:
-    """Delete the members' claims and pods. The StatefulSet creates new ones."""
-    etcd.stop(*members)
-    for member in members:
-        etcd.namespace.request("DELETE", f"persistentvolumeclaims/data-etcd-{member}")
-    etcd.start(*members)
-
-
 def damage_database(etcd: Etcd, *members: int) -> None:
     """Overwrite every page of the members' databases except the two meta pages. The WAL stays intact."""
     with crashed(etcd, *members) as volumes:
@@ -74,40 +59,6 @@ def damage_database(etcd: Etcd, *members: int) -> None:
             with database.open("r+b") as stream:
                 stream.seek(2 * _PAGE)
                 stream.write(b"\xa5" * (database.stat().st_size - 2 * _PAGE))
-
-
-def damage_wal(etcd: Etcd, *members: int) -> None:
-    """Damage the middle record of the members' last WAL segments. The database stays intact."""
-    with crashed(etcd, *members) as volumes:
-        for volume in volumes:
-            segment = max((volume / etcd.options.layout.wal).glob("*.wal"))
-            with segment.open("r+b") as stream:
-                stream.seek(_find_middle_record(stream.read()))
-                stream.write(b"\xa5" * 4)
-
-
-def fill_volume(etcd: Etcd, *members: int) -> None:
-    """Use up the free space on the members' volumes with the file `filler`. etcd runs on until it needs space."""
-    if not etcd.options.volume_mib:
-        raise LabError("only a volume that was deployed with volume_mib can be filled")
-    for member in members:
-        disks.fill(etcd.volume(member))
-
-
-def make_room(etcd: Etcd, *members: int) -> None:
-    """Free the space that `fill_volume` used."""
-    for member in members:
-        disks.make_room(etcd.volume(member))
-
-
-def _find_middle_record(segment: bytes) -> int:
-    """Return the offset of the last four bytes of the middle record. etcd would repair damage that looks like a torn end."""
-    ends = []
-    offset = 0
-    while length := int.from_bytes(segment[offset : offset + 7], "little"):
-        ends.append(offset + 8 + length)
-        offset += 8 + length + -length % 8
-    return ends[len(ends) // 2] - 4
 
 
 def _find_entry(etcd: Etcd, member: int) -> Document:

@@ -1,6 +1,5 @@
 """The Kubernetes objects that all flavours share."""
 
-from lab import workloads
 from lab.settings import Settings
 from lab.statefulset.namespace import Document, document
 from lab.statefulset.options import Options
@@ -35,13 +34,14 @@ class Manifest:
             "containers": [self.container],
             "volumes": [],
         }
+        claim = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "8Gi"}}}
         self.spec: Document = {
             "serviceName": options.layout.service,
             "replicas": options.members,
             "podManagementPolicy": options.policy,
             "selector": {"matchLabels": selector},
             "template": {"metadata": {"labels": dict(selector)}, "spec": self.pod},
-            "volumeClaimTemplates": [render_claim("data", "ReadWriteOnce", options.volume_mib)],
+            "volumeClaimTemplates": [document("v1", "PersistentVolumeClaim", "data", spec=claim)],
         }
         self.statefulset = document("apps/v1", "StatefulSet", "etcd", spec=self.spec)
         service = {
@@ -64,20 +64,6 @@ class Manifest:
         """Mount a Secret in etcd's container."""
         self.pod["volumes"].append({"name": volume, "secret": {"secretName": secret, "defaultMode": 0o400}})
         self.container["volumeMounts"].append({"name": volume, "mountPath": path, "readOnly": True})
-
-    def use_empty_dir(self) -> None:
-        """Keep etcd's data in an emptyDir instead of a claim."""
-        del self.spec["volumeClaimTemplates"]
-        self.pod["volumes"].append({"name": "data", "emptyDir": {}})
-
-
-def render_claim(name: str, access_mode: str, mebibytes: int = 0) -> Document:
-    """Return a claim. With a size, its volume can be filled."""
-    spec: Document = {"accessModes": [access_mode], "resources": {"requests": {"storage": "8Gi"}}}
-    if mebibytes:
-        spec["storageClassName"] = workloads.SMALL_CLASS
-        spec["resources"]["requests"]["storage"] = f"{mebibytes}Mi"
-    return document("v1", "PersistentVolumeClaim", name, spec=spec)
 
 
 def run_as(user: int) -> Document:

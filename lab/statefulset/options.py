@@ -35,8 +35,6 @@ class Options:
         password: enable authentication. Root's password is PASSWORD, which the pods get from a Secret.
         tls: require mutual TLS of clients and peers.
         policy: the pod management policy.
-        disaster_recovery: the chart's `disasterRecovery.enabled`. `Etcd.save_periodic_snapshot` replaces its CronJob.
-        volume_mib: the size of volumes that can be filled. With 0, they share this machine's disk.
         nodes: the node of each member, such as `("cp-0", "cp-0", "node-0")`. By default the scheduler chooses.
         past: the cluster has a past, which `lab.past` describes. That turns on `password` and `tls`.
     """
@@ -46,8 +44,6 @@ class Options:
     password: bool = False
     tls: bool = False
     policy: str = "Parallel"
-    disaster_recovery: bool = False
-    volume_mib: int = 0
     nodes: tuple[str, ...] = ()
     past: bool = False
 
@@ -58,8 +54,6 @@ class Options:
             object.__setattr__(self, "tls", True)
         if self.flavour not in FLAVOURS:
             raise LabError(f"flavour {self.flavour!r}: must be one of {', '.join(FLAVOURS)}")
-        if self.disaster_recovery and self.flavour == "plain":
-            raise LabError("disaster_recovery: only Bitnami's chart has this setting")
         if self.nodes and len(self.nodes) != self.members:
             raise LabError(f"nodes {self.nodes}: name one node for each of the {self.members} members")
 

@@ -7,7 +7,6 @@ export ETCD_DATA_DIR=/bitnami/etcd/data
 export ETCD_LISTEN_CLIENT_URLS=${ETCD_LISTEN_CLIENT_URLS:-http://0.0.0.0:2379}
 export ETCD_ADVERTISE_CLIENT_URLS=${ETCD_ADVERTISE_CLIENT_URLS:-http://127.0.0.1:2379}
 JOIN_SETTINGS=$ETCD_DATA_DIR/new_member_envs
-RESTORE_QUEUE=/snapshots/.disaster_recovery
 
 is_in_pod() { [ -n "${MY_POD_NAME:-}" ]; }
 
@@ -112,32 +111,6 @@ start_hidden_etcd() {
 stop_hidden_etcd() {
   kill "$hidden_etcd" 2> /dev/null || true
   wait "$hidden_etcd" || true
-}
-
-has_disaster_recovery() { [ "$ETCD_DISASTER_RECOVERY" = yes ]; }
-
-is_cluster_down() {
-  if has_disaster_recovery && [ -f "$RESTORE_QUEUE" ]; then
-    return 0
-  fi
-  ! has_healthy_peers
-}
-
-# Replace the data, however new it is. The queue makes a member that starts later do the same.
-restore_periodic_snapshot() {
-  if [ -f "$RESTORE_QUEUE" ]; then
-    sed -i "/^$OWN_ENDPOINT$/d" "$RESTORE_QUEUE"
-    [ -s "$RESTORE_QUEUE" ] || rm -f "$RESTORE_QUEUE"
-  else
-    list_other_endpoints >> "$RESTORE_QUEUE"
-  fi
-  local snapshots=(/snapshots/db-*)
-  [ -f "${snapshots[-1]}" ] || fail "disaster recovery is on, but /snapshots has no snapshot"
-  say "replacing the data with ${snapshots[-1]}"
-  rm -rf "$ETCD_DATA_DIR"
-  etcdutl snapshot restore "${snapshots[-1]}" "--data-dir=$ETCD_DATA_DIR" "--name=$ETCD_NAME" \
-    "--initial-cluster=$ETCD_INITIAL_CLUSTER" "--initial-cluster-token=$ETCD_INITIAL_CLUSTER_TOKEN" \
-    "--initial-advertise-peer-urls=$ETCD_INITIAL_ADVERTISE_PEER_URLS" &> /dev/null
 }
 
 make_data_private() {

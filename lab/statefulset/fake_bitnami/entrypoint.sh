@@ -4,7 +4,7 @@
 . /opt/bitnami/scripts/etcd/common.sh
 
 if [ "$1" = /opt/bitnami/scripts/etcd/run.sh ]; then
-  for name in ETCD_START_FROM_SNAPSHOT ETCD_DISABLE_PRESTOP ETCD_DISABLE_STORE_MEMBER_ID ETCD_AUTO_TLS "${!ETCD_CFG_@}"; do
+  for name in ETCD_START_FROM_SNAPSHOT ETCD_DISASTER_RECOVERY ETCD_DISABLE_{PRESTOP,STORE_MEMBER_ID} ETCD_AUTO_TLS "${!ETCD_CFG_@}"; do
     [ "${!name:-no}" = no ] || fail "this fake does not implement $name"
   done
   [ ! -e /opt/bitnami/etcd/conf/etcd.yaml ] || fail "this fake does not implement a configuration file"

@@ -50,10 +50,8 @@ return_to_cluster() {
 if has_peers; then
   if ! has_data; then
     start_empty
-  elif ! is_cluster_down; then
+  elif has_healthy_peers; then
     return_to_cluster
-  elif has_disaster_recovery; then
-    restore_periodic_snapshot
   fi
 fi
 enable_authentication

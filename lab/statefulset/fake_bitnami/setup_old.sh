@@ -52,12 +52,7 @@ return_to_cluster() {
 
 if ! has_data; then
   start_empty
-elif has_peers; then
-  if ! is_cluster_down; then
-    return_to_cluster
-  elif has_disaster_recovery; then
-    restore_periodic_snapshot
-    store_id
-  fi
+elif has_peers && has_healthy_peers; then
+  return_to_cluster
 fi
 enable_authentication

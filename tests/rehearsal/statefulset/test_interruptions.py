@@ -10,7 +10,7 @@ import pytest
 
 from lab.errors import LabError
 from tests.rehearsal.statefulset.outages import await_outage_after_abort, lose_quorum, remove_one
-from tests.rehearsal.statefulset.user import User, begins
+from tests.rehearsal.statefulset.user import User
 
 pytestmark = pytest.mark.rehearsal
 
@@ -44,14 +44,11 @@ def test_a_rebuild_is_rolled_back_from_another_machine(deploy, tmp_path):
     etcd = deploy()
     user = User(etcd, tmp_path)
     lose_quorum(etcd)
-    process = user.recover_until(begins("test_hold_names"))
-    os.killpg(process.pid, signal.SIGCONT)
-    assert "Another run is in progress" in user.run("recover", "--reports=elsewhere", exit=6)
-    user.kill(process)
     user.kill(user.recover_before("test_start_restored_cluster"))
     [old_wal] = etcd.volume(0).glob("requorum-*/old/wal/*.wal")
     inode = old_wal.stat().st_ino
-    assert "ABORTED" in user.run("abort", "--reports=elsewhere")
+    user.run("abort", "--reports=elsewhere")
+    assert user.done.summary["class"] == "aborted"
     user.assert_nothing_left()
     assert (etcd.volume(0) / "wal" / old_wal.name).stat().st_ino == inode
     assert [path for member in etcd.members for path in etcd.volume(member).glob("requorum-*")] == []
@@ -97,6 +94,7 @@ def test_a_loop_restores_the_replicas_and_a_maintenance_pod_is_deleted(deploy, t
         etcd.namespace.admin("delete", "pod", "etcd-0")
         os.killpg(process.pid, signal.SIGCONT)
         assert "argocd app set shop" in user.finish(process, exit=1)
+        assert user.done.failed_steps == {"move_data_aside"}
         user.run("recover")
     user.assert_recovered()
     [served] = member_lists

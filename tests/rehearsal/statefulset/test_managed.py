@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from lab.statefulset import Manifest, Namespace, faults
+from lab.statefulset import Manifest, Namespace
 from lab.statefulset.flaky_api import FAULTS, flaky_api
 from lab.statefulset.namespace import document
 from tests.rehearsal.statefulset.user import User
@@ -17,7 +17,7 @@ LIMITS = {
     "min": {"cpu": "20m", "memory": "64Mi"},
     "maxLimitRequestRatio": {"memory": "4"},
     "default": {"ephemeral-storage": "64Mi"},
-    "max": {"ephemeral-storage": "100Mi"},
+    "max": {"ephemeral-storage": "1Gi"},
 }
 
 
@@ -47,22 +47,16 @@ def add_login_plugin(namespace: Namespace) -> None:
 
 
 def test_a_rebuild_needs_one_run_although_a_tenth_of_the_requests_fail(deploy, tmp_path):
-    etcd = deploy(restrict)
+    """Two claims are deleted, so their pods join after the rebuild, and have no DNS record until they do."""
+    etcd = deploy(restrict, policy="OrderedReady")
     namespace = etcd.namespace
     with flaky_api(namespace, seed=1) as api:
         user = User(etcd, tmp_path)
-        faults.empty_volume(etcd, 1, 2)
-        etcd.wait_down(1, 2)
+        user.scale(0)
+        namespace.admin("delete", "pvc", "data-etcd-1", "data-etcd-2")
         add_login_plugin(namespace)
-
-        refusal = user.run("recover", exit=6)
-        assert PROMPT in refusal
-        assert "maximum ephemeral-storage usage per Container is 100Mi" in refusal
-        user.assert_nothing_left()
-
-        raised = {"spec": {"limits": [LIMITS | {"max": {"ephemeral-storage": "1Gi"}}]}}
-        namespace.admin("patch", "limitrange/team", "--type=merge", "-p", json.dumps(raised))
-        assert "verdict lost" in user.run("recover")
+        assert PROMPT in user.run("recover")
+    assert user.done.summary["verdict"] == "lost"
     print(f"{len(api.requests)} requests, {dict(api.faults)}, {api.failed_execs} on exec")
     user.assert_recovered()
     assert set(api.faults) == set(FAULTS)

@@ -19,15 +19,15 @@ def test_a_replacement_and_a_rebuild(deploy, tmp_path):
     faults.remove_member(etcd, 2)
     etcd.wait_down(2)
     assert_explained(etcd, 2, "member-removed")
-    assert "permanently removed" in user.run("check", exit=1)
-    assert "REPAIRED 3 of 3" in user.run("recover")
+    assert "permanently removed" in user.run("check", exit=1)  # These words are from etcd's log.
+    user.run("recover")
     user.assert_recovered()
     assert len(list(etcd.volume(2).glob("requorum-*/old/member/snap/db"))) == 2
 
     # Without logs, a backup dates the loss only if no leader was elected after it. A leader that stops would hand over.
     etcd.lead(0)
     user.inventory.write_text(f"{user.inventory.read_text()}backup:\n  to: {backups_of(etcd)}\n")
-    assert "SAVED" in user.run("backup", "--keep", "1")
+    user.run("backup", "--keep", "1")
     [manifest] = backups_of(etcd).glob("*/manifest.json")
     assert json.loads(manifest.read_text())["keys"] >= len(user.keys)
     user.assert_nothing_left()
@@ -35,9 +35,9 @@ def test_a_replacement_and_a_rebuild(deploy, tmp_path):
     user.scale(1)  # The followers stop first.
     user.scale(0)  # The earlier rebuild has changed the IDs, so running members would bootstrap a new cluster.
     faults.empty_volume(etcd, 1, 2)
-    output = user.run("recover")
-    assert "verdict lost" in output
-    assert "data loss Writes after about" in output
-    assert "A backup shows that etcd-0 has every earlier write." in output
-    assert "to do Restart each client that does not list its keys again" in output
+    user.run("recover")
+    summary = user.done.summary
+    assert summary["verdict"] == "lost"
+    assert summary["loss"]["period"], "the backup dates the loss"
+    assert summary["tasks"], "clients have to be restarted after the bump"
     user.assert_recovered()

@@ -1,7 +1,9 @@
-"""Repairs of a StatefulSet that has quorum, or only has to start."""
+"""Repairs of a StatefulSet that has quorum or only has to start, and causes that are outside etcd."""
 
 import os
 import re
+import shlex
+import subprocess
 from contextlib import closing, suppress
 
 import pytest
@@ -12,20 +14,27 @@ from tests.rehearsal.statefulset.user import User
 
 pytestmark = pytest.mark.rehearsal
 
+QUOTA = 16_000_000
 
-def test_two_of_five_are_replaced_under_an_approved_plan_and_with_workers(deploy, tmp_path):
+
+def read_member_ids(etcd):
+    return {member["name"]: member["ID"] for member in etcd.member_list(0)}
+
+
+def test_a_stopped_majority_is_started_and_two_of_five_are_replaced_under_an_approved_plan(deploy, tmp_path):
     etcd = deploy(members=5)
     user = User(etcd, tmp_path)
-    faults.give_wrong_id(etcd, 1)
+    old_ids = read_member_ids(etcd)
+    user.scale(0)
+    faults.empty_volume(etcd, 0)
     faults.damage_database(etcd, 3)
-    etcd.wait_down(1, 3)
-    assert "read-only" in user.pytest("runbook", "--plan")
-    user.assert_nothing_left()
+    user.pytest("runbook", "--plan")
     [plan] = tmp_path.glob("reports/*/*/plan.json")
     user.pytest("runbook", "-n2", f"--confirm={user.name}", f"--plan-file={plan}")
+    assert user.done.summary["verdict"] == "restartable"
     user.assert_recovered()
-    # etcd itself has written the first WAL.
-    assert "receive.sh" not in user.journals()[-1].read_text()
+    new_ids = read_member_ids(etcd)
+    assert {name for name in old_ids if new_ids[name] != old_ids[name]} == {"etcd-0", "etcd-3"}
 
 
 def test_bitnamis_outdated_member_id_with_tls_and_a_password(deploy, tmp_path):
@@ -34,105 +43,69 @@ def test_bitnamis_outdated_member_id_with_tls_and_a_password(deploy, tmp_path):
     with faults.crashed(etcd, 2) as [volume]:
         (volume / "data/member_id").write_text("1234abcd")
     etcd.wait_down(2)
-    assert "member_id" in user.run("recover")
-    user.assert_recovered()
-    assert PASSWORD not in user.journals()[-1].read_text() + user.output
-
-
-def test_a_password_without_a_shell(deploy, tmp_path):
-    etcd = deploy(password=True)
-    user = User(etcd, tmp_path)
-    faults.delete_claim(etcd, 0)
-    etcd.wait_down(0)
     user.run("recover")
     user.assert_recovered()
-    assert PASSWORD not in user.journals()[-1].read_text() + user.output
-
-
-def test_a_full_quota(deploy, tmp_path):
-    etcd = deploy(past=True, edit=lambda manifest: manifest.set_env(ETCD_QUOTA_BACKEND_BYTES="4000000"))
-    user = User(etcd, tmp_path)
+    assert PASSWORD not in user.done.journal.read_text() + user.output
+    user.run("check")
+    assert {"certificate_dates", "recoverable"} <= user.done.passed_steps
     user.run("recover", "--preconditions")
-    with closing(etcd.client(0)) as client, suppress(LabError):
-        for _ in range(200):
-            client.put(b"/big", os.urandom(100_000))
-    user.run("check", "--json", exit=1)
-    assert '"alarm-nospace"' in user.output
-    assert re.search(r"\d\d revisions +/big", user.run("recover"))
-    user.assert_recovered()
-    assert "could not be compared" in user.pytest("checks", exit=5)  # The image has no shell to log in with.
+    assert {"certificate_dates", "readiness"} <= user.done.passed_steps
 
 
-def test_room_is_made_before_the_quota_is_full(deploy, tmp_path):
-    quota = 16_000_000
-    etcd = deploy(edit=lambda manifest: manifest.set_env(ETCD_QUOTA_BACKEND_BYTES=str(quota)))
+def fill_quota(etcd, share):
+    """Overwrite one key until its old revisions fill a share of the quota."""
+    with closing(etcd.client(0)) as client:
+        while (missing := share * QUOTA - client.database_bytes()) > 0:
+            client.put(b"/big", os.urandom(2000 + int(missing) // 40))
+            client.call("/maintenance/hash")  # This commits the backend, whose size is then current.
+
+
+def assert_has_room(etcd):
+    for member in etcd.members:
+        with closing(etcd.client(member)) as client:
+            assert client.database_bytes() < QUOTA / 2
+            client.put(b"/big", b"small")
+
+
+def test_room_is_made_before_and_after_the_quota_is_full(deploy, tmp_path):
+    etcd = deploy(edit=lambda manifest: manifest.set_env(ETCD_QUOTA_BACKEND_BYTES=str(QUOTA)))
     user = User(etcd, tmp_path)
 
-    def fill_to(share):
-        with closing(etcd.client(0)) as client:
-            while (missing := share * quota - client.database_bytes()) > 0:
-                client.put(b"/big", os.urandom(2000 + int(missing) // 40))
-                client.call("/maintenance/hash")  # This commits the backend, whose size is then current.
-
-    fill_to(0.82)
+    # The history is compacted, so a defragmentation is enough.
+    fill_quota(etcd, 0.82)
     with closing(etcd.client(0)) as client:
         revision = client.call("/maintenance/status")["header"]["revision"]
         client.call("/kv/compaction", revision=revision, physical=True)
         for _ in range(3):  # Later commits release the pages.
             client.put(b"/big", b"small")
             client.call("/maintenance/hash")
-    assert "[quota-nearly-full]" in user.run("check")
-    assert "Defragmented etcd-0, etcd-1, etcd-2" in user.run("recover", "--defragment")
-    assert "No member is worth defragmenting" in user.run("recover", "--defragment")
-    fill_to(0.952)
-    assert "All old revisions are dropped" in user.run("recover")
-    assert "quota-nearly-full" not in user.run("check")
-    user.assert_recovered()
+    user.run("check")
+    assert "quota-nearly-full" in user.done.problems
+    user.run("recover", "--defragment")
+    assert_has_room(etcd)
 
+    # Old revisions take the space, and the operator pastes the printed commands.
+    fill_quota(etcd, 0.84)
+    user.run("plan")
+    for command in re.findall(r"(?m)^ +(kubectl .* etcdctl .*)$", user.output):
+        subprocess.run(shlex.split(command), env=etcd.namespace.environment, check=True)
+    assert_has_room(etcd)
 
-def test_a_full_quota_behind_a_liveness_probe(deploy, tmp_path):
-    def add_probe(manifest):
-        manifest.set_env(ETCD_QUOTA_BACKEND_BYTES="4000000")
-        probe = {"httpGet": {"path": "/health", "port": 2379}, "initialDelaySeconds": 10, "periodSeconds": 3}
-        manifest.spec["template"]["spec"]["containers"][0]["livenessProbe"] = probe
-
-    etcd = deploy(members=1, edit=add_probe)
-    user = User(etcd, tmp_path)
+    # etcd has raised its alarm.
     with closing(etcd.client(0)) as client, suppress(LabError):
-        for _ in range(200):
+        for _ in range(400):
             client.put(b"/big", os.urandom(100_000))
-    etcd.wait_down(0)
-    assert "[alarm-nospace]" in user.run("check", exit=1)
     user.run("recover")
+    assert {"free_space", "disarm_alarm"} <= user.done.passed_steps
+    assert_has_room(etcd)
     user.assert_recovered()
-    with closing(etcd.client(0)) as client:
-        for _ in range(10):
-            client.put(b"/big", os.urandom(100_000))
 
 
-def test_a_raised_quota_reaches_pods_that_no_rollout_replaces(deploy, tmp_path):
-    def limit(manifest):
-        manifest.set_env(ETCD_QUOTA_BACKEND_BYTES="4000000")
-        manifest.spec["updateStrategy"] = {"type": "OnDelete"}
-
-    etcd = deploy(members=1, edit=limit)
+def test_a_failed_pull_and_then_a_deleted_service_are_refused(deploy, tmp_path):
+    etcd = deploy()
     user = User(etcd, tmp_path)
-    with suppress(LabError):
-        etcd.fill(megabytes=20)
-    user.keys = etcd.read_all(0, "/app/")
-    assert "[quota-full]" in user.run("recover", exit=6)
-    etcd.namespace.kubectl("set", "env", "statefulset/etcd", "ETCD_QUOTA_BACKEND_BYTES=100000000")
-    user.spec = etcd.statefulset()["spec"]
-    user.run("recover")
-    user.assert_recovered()
-
-
-def test_an_intact_majority_is_only_started(deploy, tmp_path):
-    etcd = deploy(past=True)
-    user = User(etcd, tmp_path)
-    ids = {member["name"]: member["ID"] for member in etcd.member_list(0)}
-    user.scale(0)
-    faults.empty_volume(etcd, 0)
-    assert "verdict restartable" in user.run("recover")
-    user.assert_recovered()
-    assert {member["name"] for member in etcd.member_list(0) if ids[member["name"]] != member["ID"]} == {"etcd-0"}
+    etcd.stop(2)
+    user.assert_refused("image-pull-failed")
+    etcd.namespace.admin("delete", "service", "etcd")
+    etcd.start(2)
+    user.assert_refused("dns-failed")

@@ -15,6 +15,7 @@ from lab import wait
 from lab.statefulset import Etcd
 from lab.statefulset.past import OTHER, InStatefulSet
 from lab.witness import Witness
+from tests.rehearsal.helpers.runbook_runs import Done
 from tests.rehearsal.helpers.witnesses import is_read_only
 
 PROJECT = Path(__file__).parents[3]
@@ -33,6 +34,7 @@ class User:
         self.keys = etcd.read_all(etcd.find_serving(), "/app/")
         self.spec = etcd.statefulset()["spec"]
         self.output = ""
+        self.exit = 0
         self.witness = None
         arguments = etcd.init_arguments(self.inventory)
         if etcd.options.flavour != "plain":  # These images have their own tools.
@@ -57,6 +59,7 @@ class User:
     def finish(self, process: subprocess.Popen[str], exit: int = 0) -> str:
         """Wait for a command, and return its output on one line."""
         self.output, _ = process.communicate(timeout=900)
+        self.exit = process.returncode
         print(f"$ {shlex.join(process.args[2:])}\n{self.output}", flush=True)
         assert process.returncode == exit, self.output
         assert "Traceback" not in self.output
@@ -81,6 +84,20 @@ class User:
     def pytest(self, folder: str, *flags: str, exit: int = 0) -> str:
         arguments = [str(self.checkout / folder), "--inventory=prod.yaml", "--reports=reports", "-v", *flags]
         return self.python("pytest", *arguments, exit=exit)
+
+    @property
+    def done(self) -> Done:
+        """The last run, with its summary, its problem codes and its steps."""
+        journal = max(self.journals(), key=lambda path: path.stat().st_mtime_ns)
+        return Done(self.exit, self.output, journal.parent, seconds=0)
+
+    def assert_refused(self, code: str, *flags: str) -> None:
+        """Assert that `recover` is refused with this problem code, and changes nothing."""
+        spec = self.etcd.statefulset()["spec"]
+        self.run("recover", *flags, exit=6)
+        assert code in self.done.problems
+        assert self.done.summary["changes_made"] == 0
+        assert self.etcd.statefulset()["spec"] == spec
 
     def advised(self, start: str) -> list[str]:
         """Return the last command of the last output that begins with these words."""

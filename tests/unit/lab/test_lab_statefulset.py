@@ -59,7 +59,7 @@ def test_a_namespace_needs_the_topology() -> None:
         Namespace(Lab(Record(Spec(topology="kubeadm"), 254, "/root")), "trial")
 
 
-@pytest.mark.parametrize("fields", [{"flavour": "bitnami"}, {"disaster_recovery": True}, {"nodes": ("cp-0",)}])
+@pytest.mark.parametrize("fields", [{"flavour": "bitnami"}, {"nodes": ("cp-0",)}])
 def test_impossible_options_are_refused(fields: dict[str, Any]) -> None:
     with pytest.raises(LabError, match=next(iter(fields))):
         Options(**fields)
@@ -75,7 +75,7 @@ def test_only_an_old_member_with_peers_removes_itself(flavour: str, members: int
 
 @pytest.mark.parametrize("flavour", ["bitnami-old", "bitnami-new"])
 def test_variables_are_defined_once_and_before_their_use(flavour: str) -> None:
-    manifest = bitnami.render(Options(flavour=flavour, password=True, disaster_recovery=True), "image", "trial")
+    manifest = bitnami.render(Options(flavour=flavour, password=True), "image", "trial")
     defined = set()
     for variable in manifest.container["env"]:
         assert variable["name"] not in defined
