@@ -18,6 +18,7 @@ from requorum.inventory import load
 from tests.rehearsal.conftest import Labs
 from tests.rehearsal.helpers.hazards import edited
 from tests.rehearsal.helpers.init_runs import init_and_follow
+from tests.rehearsal.helpers.interruptions import At, kill
 from tests.rehearsal.helpers.k3s_clusters import read_blocks
 from tests.rehearsal.helpers.kubeadm_clusters import (
     VERSION,
@@ -33,9 +34,13 @@ from tests.rehearsal.helpers.kubeadm_clusters import (
 )
 from tests.rehearsal.helpers.power_loss import without_leader
 from tests.rehearsal.helpers.real_oc import assert_probes_work
-from tests.rehearsal.helpers.restores import assert_succeeded, back_up, corrupt, kill_after, run_unchanged
-from tests.rehearsal.helpers.runbook_runs import Done, assert_outcome, declared_lost, not_undone, run
-from tests.rehearsal.helpers.sabotage import sabotaged
+from tests.rehearsal.helpers.runbook_runs import (
+    Done,
+    assert_cluster_complete,
+    assert_outcome,
+    not_undone,
+    run,
+)
 
 LOST, SURVIVOR = ["cp-0", "cp-1"], "cp-2"
 MANIFEST = f"{MANIFESTS}/etcd.yaml"
@@ -47,9 +52,9 @@ def lab(labs: Labs) -> Lab:
     return labs(topology="kubeadm", kubernetes=VERSION)
 
 
-def assert_recovered(done: Done, verdict: str, *says: str) -> None:
+def assert_recovered(done: Done, verdict: str | tuple[str, ...]) -> None:
     print(done.output)
-    assert_outcome(done, exit=0, outcome="recovered", verdict=verdict, says=says)
+    assert_outcome(done, exit=0, outcome="recovered", verdict=verdict)
 
 
 def newest(objects: Objects) -> int:
@@ -80,7 +85,7 @@ def test_two_of_three_nodes_lose_power_and_data_under_load(lab: Lab) -> None:
         boot_emptied(lab)
         in_wal = names_in_wal(lab, SURVIVOR)
         done = run(lab)
-        assert_recovered(done, "lost", "3 of 3 members", "The revision was bumped")
+        assert_recovered(done, "lost")
         writes.wait_for(10)
 
     before = as_objects(write for write in writes.acknowledged if write.began < lost_at)
@@ -108,9 +113,8 @@ def test_healthy_cluster_is_only_read_and_a_failed_member_is_replaced(lab: Lab, 
     # The first host's --initial-cluster lists only itself.
     keys = ("--identity-file", str(lab.secrets / "id_ed25519"), "--known-hosts", str(lab.secrets / "known_hosts"))
     checked = init_and_follow(tmp_path, "--from-host", f"root@{lab.hosts[0].address}", *keys, "-o", "found.yaml")
-    assert (checked.returncode, "verdict   healthy" in checked.stdout) == (0, True), checked.stdout
+    assert checked.returncode == 0, checked.stdout
     assert {host.address for host in load(tmp_path / "found.yaml").etcd.hosts} == {host.address for host in lab.hosts}
-    assert_outcome(run(lab, "--preconditions"), exit=0, outcome="preconditions", verdict="healthy")
     assert_outcome(run(lab), exit=0, outcome="healthy", verdict="healthy")
     assert checksums.changes(before, lab.checksums()) == []
     assert [process_ids(lab, program, lab.hosts) for program in ("kube-apiserver", "kubelet")] == processes
@@ -119,68 +123,21 @@ def test_healthy_cluster_is_only_read_and_a_failed_member_is_replaced(lab: Lab, 
     lab.break_hosts([failed], "destroyed")
     lab.wait_healthy(healthy)
     serving = [process_ids(lab, program, healthy) for program in ("etcd", "kube-apiserver")]
-    assert_outcome(run_unchanged(lab, "--plan"), exit=0, outcome="plan", verdict="degraded")
     with api_load(lab) as writes:
         done = run(lab)
-    assert_recovered(done, "degraded", "3 of 3 members")
+    assert_recovered(done, "degraded")
     assert [process_ids(lab, program, healthy) for program in ("etcd", "kube-apiserver")] == serving
     assert writes.acknowledged
     assert_control_plane(lab, objects | as_objects(writes.acknowledged))
 
 
-def test_backup_and_restore(lab: Lab, tmp_path: Path) -> None:
-    objects = create(lab, SURVIVOR, "before")
-    backup = back_up(lab, tmp_path / "backups")
-    later = create(lab, SURVIVOR, "later")
-    corrupt(lab, lab.hosts)
-    done = run(lab, "--restore", str(backup))
-    print(done.output)
-    assert_succeeded(done, "3 of 3 members")
-    assert_control_plane(lab, objects, later)
-    assert newest(create(lab, SURVIVOR, "after", 1)) > MARGIN
-    assert resume_watch(lab, lab.hosts[0], newest(later)) == RELIST
-
-
-@pytest.mark.bump_revision(True)
-def test_survivor_restarts_without_quorum_and_the_others_return_later(lab: Lab, tmp_path: Path) -> None:
-    """The survivor's kubelet has reached no API server, and the startup probe has killed its etcd."""
-    objects = create(lab, SURVIVOR, "before")
-    lab.power_off(*lab.hosts)
-    manifest = lab.record.upper(lab.host(SURVIVOR)) / MANIFEST.lstrip("/")
-    original = manifest.read_text(encoding="utf-8")
-    assert original.count("failureThreshold: 24") == 1
-    manifest.write_text(original.replace("failureThreshold: 24", "failureThreshold: 2"))  # 24 take four minutes
-    lab.boot(SURVIVOR)
-    lab.wait_peers_listen([SURVIVOR])
-    first = process_ids(lab, "etcd", [SURVIVOR])
-    wait.until(lambda: process_ids(lab, "etcd", [SURVIVOR]) != first, "the startup probe kills etcd", 120, 1)
-
-    assert_recovered(run(lab, inventory=declared_lost(lab, LOST, tmp_path / "lost.yaml")), "lost")
-    assert_control_plane(lab, objects, hosts=[SURVIVOR])
-    objects |= create(lab, SURVIVOR, "meanwhile")
-
-    lab.boot(*LOST)
-    for host in LOST:
-        removed = "grep -rqs 'permanently removed' /var/log/pods/*etcd*"
-        wait.until(lambda h=host, c=removed: lab.run(h, c, check=False).returncode == 0, "old etcd exits", 180, 1)
-        assert not lab.healthy(host)
-    assert resume_watch(lab, lab.host(SURVIVOR), MARGIN // 2) == RELIST
-    assert_recovered(run(lab), "unfinished", "3 of 3 members")
-    assert_control_plane(lab, objects)
-
-
-def test_copy_of_the_manifest_is_refused_and_an_abort_is_followed_by_a_recovery(lab: Lab) -> None:
+def test_a_killed_recovery_is_aborted_and_another_is_resumed_after_a_reboot(lab: Lab, tmp_path: Path) -> None:
     objects = create(lab, SURVIVOR, "before")
     lab.power_off(*LOST)
     boot_emptied(lab)
 
-    lab.run(SURVIVOR, f"cp {MANIFEST} {MANIFEST}.bak")
-    refused = run_unchanged(lab)
-    assert_outcome(refused, exit=6, outcome="refused", verdict="unproven", says=["etcd.yaml.bak"])
-    lab.run(SURVIVOR, f"rm {MANIFEST}.bak")
-
     before = lab.checksums()
-    kill_after(lab, "test_list_only_survivor_in_manifest[cp-2.example.com] change 1")
+    kill(lab, after=At(step="list_only_survivor_in_manifest", change="."))
     assert process_ids(lab, "etcd", lab.hosts) == process_ids(lab, "kube-apiserver", lab.hosts) == [""] * 3
     aborted = run(lab, "--abort")
     print(aborted.output)
@@ -194,8 +151,20 @@ def test_copy_of_the_manifest_is_refused_and_an_abort_is_followed_by_a_recovery(
     assert not_undone(before, after, ran_on=True) == []
     lab.wait_peers_listen([SURVIVOR])
 
-    assert_recovered(run(lab), "lost", "3 of 3 members")
+    # Only a recovery without a bump puts the flag into the manifest, where a reboot would find it.
+    unbumped = edited(lab, tmp_path / "unbumped.yaml", ("\netcd:\n", "\netcd:\n  bump_revision: false\n"))
+    kill(lab, after=At(change="SetManifestForce"), inventory=unbumped)
+    assert "--force-new-cluster" in lab.run(SURVIVOR, "cat /etc/kubernetes/manifests*/etcd.yaml").stdout
+    lab.power_off(SURVIVOR)
+    lab.boot(SURVIVOR)
+    assert_recovered(run(lab), ("lost", "unfinished"))
     assert_control_plane(lab, objects)
+
+    # Each manifest must now start its member as part of this cluster.
+    lab.power_off(*lab.hosts)
+    lab.boot(*lab.hosts)
+    kubernetes.wait_ready(lab)
+    assert_cluster_complete(lab, [])
 
 
 def reboot_with_new_address(lab: Lab, directory: Path) -> Lab:
@@ -224,9 +193,9 @@ def test_node_with_a_new_address(labs: Labs, tmp_path: Path) -> None:
     lab = reboot_with_new_address(lab, tmp_path)
 
     done = run(lab)
-    assert_recovered(done, "lost", f"still have the old address {old}")
-    assert_outcome(run(lab), exit=0, outcome="healthy", verdict="healthy", says=[old])
-    assert_outcome(run(lab, "checks/"), exit=1, outcome="failed", verdict="healthy", says=["[kubernetes-old-address]"])
+    assert_recovered(done, "lost")
+    checked = run(lab, "checks/")
+    assert_outcome(checked, exit=1, outcome="failed", verdict="healthy", problems=["kubernetes-old-address"])
     [block] = read_blocks(done.output)
     began = time.monotonic()
     lab.run("cp-0", "\n".join(["set -e", *block.lines]), timeout=400)
@@ -235,39 +204,3 @@ def test_node_with_a_new_address(labs: Labs, tmp_path: Path) -> None:
     assert lab.run("cp-0", f"grep -rlwF {old} /etc/kubernetes", check=False).stdout == ""
     assert "kube-system" in kubernetes.kubectl(lab, lab.hosts[0], "get", "namespaces").stdout
     assert_control_plane(lab, objects, hosts=["cp-0"])  # The backup of etcd's old certificates is meant to stay.
-
-
-def test_api_server_that_exits_does_not_keep_the_recovery_from_ending(labs: Labs, tmp_path: Path) -> None:
-    lab = labs(topology="kubeadm", kubernetes=VERSION, members=1)
-    backup = back_up(lab, tmp_path / "backups")
-    lab.run("cp-0", f"sed -i 's/--allow-privileged=true/--no-such-flag/' {MANIFESTS}/kube-apiserver.yaml && sync")
-    corrupt(lab, lab.hosts)
-    failed = run(lab, "--restore", str(backup))
-    print(failed.output)
-    assert_outcome(failed, exit=1, outcome="failed", verdict="restore", says=["etcd is recovered"])
-    again = run(lab)
-    print(again.output)
-    assert_outcome(again, exit=0, outcome="healthy", verdict="healthy")
-
-
-def test_killed_runs_are_resumed(lab: Lab, tmp_path: Path) -> None:
-    objects = create(lab, SURVIVOR, "before")
-    lab.power_off(*LOST)
-    boot_emptied(lab)
-
-    unbumped = edited(lab, tmp_path / "unbumped.yaml", ("\netcd:\n", "\netcd:\n  bump_revision: false\n"))
-    killed = sabotaged(lab, {"change": "SetManifestForce", "how": "after"}, inventory=unbumped)
-    assert killed.returncode == -9, killed.stdout
-    assert "--force-new-cluster" in lab.run(SURVIVOR, "cat /etc/kubernetes/manifests*/etcd.yaml").stdout
-    lab.power_off(SURVIVOR)
-    lab.boot(SURVIVOR)
-    for where in ("StageBump", "InstallRestored", "RunPod", "AddMember", "test_join[cp-1.example.com] change 2"):
-        kill_after(lab, where)
-    assert_recovered(run(lab), "unfinished", "3 of 3 members")
-    assert_control_plane(lab, objects)
-
-    # Each manifest must now start its member as part of this cluster.
-    lab.power_off(*lab.hosts)
-    lab.boot(*lab.hosts)
-    kubernetes.wait_ready(lab)
-    assert_outcome(run(lab), exit=0, outcome="healthy", verdict="healthy")

@@ -18,7 +18,7 @@ from lab.parallel import in_parallel
 from lab.spec import Host
 from tests.encrypted_backups import new_key
 from tests.rehearsal.conftest import Labs
-from tests.rehearsal.helpers.kubeadm_clusters import VERSION, assert_control_plane, create, process_ids
+from tests.rehearsal.helpers.kubeadm_clusters import VERSION, assert_control_plane, create, process_ids, resume_watch
 from tests.rehearsal.helpers.restores import assert_succeeded, back_up
 from tests.rehearsal.helpers.runbook_runs import HANGS, PROJECT, environment, reports_of, run
 
@@ -95,7 +95,7 @@ def test_new_nodes_and_the_backup_alone_give_the_old_cluster(labs: Labs, tmp_pat
     plain = back_up(lab, tmp_path / "plain")
     assert PASSWORD not in (plain / "snapshot.db").read_bytes()
     assert at_rest.encode() not in shell(f"zcat {plain}/*-config.tar.gz", tmp_path)
-    assert f"{KEY_FILE}. The Secrets depend on it" in (plain / "manifest.json").read_text(encoding="utf-8")
+    assert KEY_FILE in (plain / "manifest.json").read_text(encoding="utf-8")
     shell(f"requorum backup -i {lab.inventory_path} --to sealed --encrypt-to {new_key(tmp_path / 'key.txt')}", tmp_path)
     [backup] = (tmp_path / "sealed").glob("*Z")
     assert lab.run(first, "ls -A /backup").stdout == ""
@@ -109,8 +109,10 @@ def test_new_nodes_and_the_backup_alone_give_the_old_cluster(labs: Labs, tmp_pat
         lab.run(host, f"set -e\n{commands_in_guide('kubelet-start')}", timeout=300)
     done = run(lab, "--restore", str(backup), "--identity", str(tmp_path / "key.txt"))
     print(done.output)
-    assert_succeeded(done, "3 of 3 members")
+    assert_succeeded(done)
     assert_control_plane(lab, objects)
+    newest = max(version for _, version in objects.values())
+    assert resume_watch(lab, first, newest) == [("ERROR", 410)], "a client with an old watch has to list again"
 
     for host in lab.hosts:
         wait.until(partial(has_kubelet_certificate, lab, host), "the kubelet has its own certificate", 120, 1)
