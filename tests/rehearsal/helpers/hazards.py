@@ -376,6 +376,9 @@ def reissue_certificates(
         else:
             alternative = [address] if names is None else [x509.DNSName(names)]
             builder = builder.add_extension(x509.SubjectAlternativeName(alternative), critical=False)
+            # Python's default TLS context is strict, so the lab's client rejects a certificate without this identifier.
+            issuer_key = x509.AuthorityKeyIdentifier.from_issuer_public_key(signer.public_key())  # type: ignore[arg-type]
+            builder = builder.add_extension(issuer_key, critical=False)
         text = builder.sign(key, SHA256()).public_bytes(Encoding.PEM).decode()  # type: ignore[arg-type]
         if kind != "ca":
             text += pki.chain_of(signer_dir).decode()
