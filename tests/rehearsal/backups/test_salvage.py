@@ -55,15 +55,14 @@ def test_a_deletion_is_undone_at_the_revision_that_history_prints(labs: Labs, tm
     wanted = Original(keys_of(lab, host), original.ids)
     lab.etcdctl(host, "del", "--prefix", KEYS.decode())
     history = run_installed(lab, Path(sys.prefix), tmp_path, "history")
-    printed = re.search(r"requorum .*--to-revision[ =](\d+)", history.output)
-    assert printed, history.output
+    assert str(good) in re.findall(r"requorum .*--to-revision (\d+)", history.output), history.output
 
     kill_after(lab, "StageRestore", "--to-revision", str(good - 1), "--accept-loss")
     assert_succeeded(run(lab, "--to-revision", str(good - 1)))
     assert keys_of(lab, host) == original.keys
     lab.run(host, "test -s /backup/etcd-snapshot-before-*/snapshot.db")
 
-    arguments = ("--to-revision", printed[1], "--accept-loss")
+    arguments = ("--to-revision", str(good), "--accept-loss")
     assert_succeeded(run(lab, *arguments))
     assert_restored(lab, wanted)
     assert_outcome(run_unchanged(lab, *arguments), exit=0, outcome="healthy", verdict="healthy")

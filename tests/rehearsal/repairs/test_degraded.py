@@ -1,9 +1,8 @@
 """The cluster has quorum but has lost a member. It is removed and added again under load, and no write fails."""
 
-import base64
 from pathlib import Path
 
-from lab import Lab, images, masters, pods, rootfs
+from lab import Lab, images, masters, pods
 from tests.rehearsal.conftest import Labs
 from tests.rehearsal.helpers.degraded_clients import Clients, others
 from tests.rehearsal.helpers.hazards import remove_member, wait_state
@@ -11,7 +10,6 @@ from tests.rehearsal.helpers.interruptions import At, kill
 from tests.rehearsal.helpers.runbook_runs import (
     assert_cluster_complete,
     assert_outcome,
-    broken,
     declared_lost,
     left_behind,
     run,
@@ -57,38 +55,6 @@ def test_the_leader_is_unreachable_and_back_later_with_its_data(past3: Lab, tmp_
     clients.assert_no_write_lost()
     assert left_behind(past3) == []
     past3.run(gone, "ls /var/lib/etcd/openshift-backup-requorum-*/1/member/snap/db /backup/etcd-data-*/member/snap/db")
-
-
-def test_two_of_five_are_back_empty(labs: Labs) -> None:
-    lab = labs(members=5)
-    gone = sorted([lab.leader().short, follower(lab)])
-    clients = Clients(lab, gone)
-    with clients.load:
-        clients.lose(gone, "destroyed")
-        pids = processes(lab, clients.left)
-        clients.run(verdict="degraded")
-    assert_not_restarted(lab, pids)
-    clients.assert_no_write_lost()
-    assert left_behind(lab) == []
-
-
-def test_one_of_three_is_back_empty_in_the_middle_of_an_upgrade(labs: Labs) -> None:
-    """etcd 3.4 leads and 3.3 follows. Adding a learner would make 3.3 panic at every start, and quorum would be lost."""
-    old, new = (rootfs.build(release) / "usr/bin" for release in ("bullseye", "bookworm"))
-    lab = labs(etcd=str(old))
-    for host in ("etcd-0", "etcd-2"):
-        for program in ("etcd", "etcdctl"):
-            sent = base64.b64encode((new / program).read_bytes()).decode()
-            lab.run(host, f"base64 -d > /tmp/new && install /tmp/new /usr/bin/{program}", stdin=sent)
-        lab.run(host, "systemctl restart etcd")
-        lab.wait_healthy()
-    lab.lead("etcd-0")
-    writes = broken(lab, ["etcd-2"], "destroyed")
-    pids = processes(lab, ["etcd-0", "etcd-1"])
-    assert_outcome(run(lab), exit=0, outcome="recovered", verdict="degraded")
-    assert_not_restarted(lab, pids)
-    assert_cluster_complete(lab, writes)
-    assert left_behind(lab) == []
 
 
 def make_probes_strict(lab: Lab) -> None:

@@ -11,7 +11,6 @@ from lab.parallel import in_parallel
 from tests.rehearsal.helpers.following import ask, follow
 from tests.rehearsal.helpers.hazards import LOST, assert_never_forced, inventory_with_survivor, put, stop
 from tests.rehearsal.helpers.interruptions import At, kill, paused
-from tests.rehearsal.helpers.restores import assert_refused
 from tests.rehearsal.helpers.runbook_runs import (
     Done,
     assert_cluster_complete,
@@ -55,7 +54,8 @@ def test_forced_member_keeps_serving_through_a_resume(past3: Lab) -> None:
     with Load([numbered_writes(past3, ["etcd-0"], "/meanwhile/", timeout=30)], pause=0.1) as load:
         kill(past3, before=At(step="restart_survivor", change="."))
         assert load.failed == []  # The client knows only the member that restarts next.
-        assert_refused(run(past3, "--abort"), "abort-too-late", verdict="unfinished")
+        refused = run(past3, "--abort")
+        assert (refused.exit, "abort-too-late" in refused.problems) == (6, True), refused.output
         done = run(past3)
     assert_never_forced(done)
     _assert_rebuilt(past3, done, "unfinished", [*writes, *load.writes])
