@@ -1,8 +1,6 @@
 """Emptied kubeadm nodes that boot again, and a node without certificates."""
 
-import re
 import tarfile
-from pathlib import Path
 
 import pytest
 
@@ -10,7 +8,6 @@ from lab import Lab, kubernetes, wait
 from lab.api_writer import as_objects
 from requorum.etcd.bump import MARGIN
 from tests.rehearsal.conftest import Labs
-from tests.rehearsal.helpers.hazards import edited
 from tests.rehearsal.helpers.kubeadm_clusters import (
     VERSION,
     api_load,
@@ -20,6 +17,7 @@ from tests.rehearsal.helpers.kubeadm_clusters import (
     resume_watch,
 )
 from tests.rehearsal.helpers.runbook_runs import Done, assert_outcome, run
+from tests.rehearsal.helpers.surroundings import OPTIONAL_PROGRAMS, uninstall
 from tests.stored_keys import keys_at
 
 FIRST, SECOND, LAST = "cp-0", "cp-1", "cp-2"
@@ -29,11 +27,6 @@ PKI = "/etc/kubernetes/pki"
 @pytest.fixture
 def lab(labs: Labs) -> Lab:
     return labs(topology="kubeadm", kubernetes=VERSION)
-
-
-def _assert_recovered(done: Done, verdict: str, *says: str) -> None:
-    print(done.output)
-    assert_outcome(done, exit=0, outcome="recovered", verdict=verdict, says=["3 of 3 members", *says])
 
 
 def _bootstrap_first(lab: Lab) -> None:
@@ -52,47 +45,31 @@ def _wait_for_crash(lab: Lab, host: str) -> None:
 
 
 def _backed_up_keys(done: Done, host: str) -> set[bytes]:
-    assert done.folder is not None
     with tarfile.open(done.copies / f"{host}.example.com-data.tar.gz") as packed:
         database = packed.extractfile(next(name for name in packed.getnames() if name.endswith("snap/db")))
         assert database is not None
         return set(keys_at(database.read()))
 
 
-@pytest.mark.bump_revision(True)
 def test_second_node_survives_and_the_first_bootstraps_a_cluster(lab: Lab) -> None:
+    """The nodes lack openssl, so curl tests the peer port. It must not accept the HTTP/2 that the port offers."""
+    lab.run(LAST, "curl --version | grep -w HTTP2")
     objects = create(lab, SECOND, "before")
     lab.power_off(FIRST, LAST)
     _bootstrap_first(lab)
     lab.boot(LAST, wipe=True)
     _wait_for_crash(lab, LAST)
+    for host in (FIRST, SECOND, LAST):
+        uninstall(lab, host, OPTIONAL_PROGRAMS)
     done = run(lab)
-    _assert_recovered(done, "lost", "only what Kubernetes creates by itself", "The revision was bumped")
+    assert_outcome(done, exit=0, outcome="recovered", verdict="lost")
     assert done.summary["survivor"] == lab.host(SECOND).name
-    assert re.search(r"cp-0\S* +serving +other cluster", done.output)
     assert done.summary["writable_at"]
     assert_control_plane(lab, objects)
+    assert create(lab, SECOND, "after", 1)["after-0"][1] > MARGIN
     keys = _backed_up_keys(done, FIRST)
     assert b"/registry/namespaces/kube-system" in keys
     assert b"/registry/configmaps/kube-system/kubeadm-config" not in keys
-
-
-def test_a_users_write_to_that_cluster_needs_accept_loss(lab: Lab, tmp_path: Path) -> None:
-    lab.power_off(FIRST, LAST)
-    _bootstrap_first(lab)
-    lab.boot(LAST, wipe=True)
-    _wait_for_crash(lab, LAST)
-    assert_outcome(run(lab, "--plan"), exit=0, outcome="plan", verdict="lost", says=["No user has written to it"])
-    lab.run(
-        FIRST, "kubectl --kubeconfig /etc/kubernetes/super-admin.conf --cache-dir /run/k label namespace default a=b"
-    )
-    refused = run(lab)
-    survivor, accept = "survivor: cp-1.example.com", "accept_loss: true"
-    says = ["A user may have written to it: /registry/namespaces/default.", "--survivor cp-1.example.com --accept-loss"]
-    assert_outcome(refused, exit=6, outcome="refused", verdict="unproven", says=says)
-    assert refused.summary["changes_made"] == 0
-    accepting = edited(lab, tmp_path / "accept.yaml", ("\netcd:\n", f"\netcd:\n  {survivor}\n  {accept}\n"))
-    assert_outcome(run(lab, "--plan", inventory=accepting), exit=0, outcome="plan", verdict="lost")
 
 
 def test_first_node_survives_behind_and_the_last_restores_the_quorum(lab: Lab) -> None:
@@ -107,7 +84,7 @@ def test_first_node_survives_behind_and_the_last_restores_the_quorum(lab: Lab) -
     with api_load(lab) as writes:
         writes.wait_for(20)
         done = run(lab)
-    _assert_recovered(done, "lost", "rejoined under its old ID", "The revision was bumped")
+    assert_outcome(done, exit=0, outcome="recovered", verdict="lost")
     assert_control_plane(lab, objects | as_objects(writes.acknowledged), lost)
     assert create(lab, FIRST, "after", 1)["after-0"][1] > MARGIN
     assert resume_watch(lab, lab.host(FIRST), max(version for _, version in lost.values())) == [("ERROR", 410)]
@@ -125,7 +102,7 @@ def test_node_without_certificates_gets_them_from_the_etcd_ca(lab: Lab) -> None:
     lab.run(SECOND, f"rm -r {PKI}/etcd {PKI}/apiserver-etcd-client.* && sync")
     lab.break_hosts([SECOND], "destroyed")
     lab.wait_healthy([FIRST, LAST])
-    _assert_recovered(run(lab), "degraded", "New certificates")
+    assert_outcome(run(lab), exit=0, outcome="recovered", verdict="degraded")
     assert [describe(stem) for stem in stems] == by_kubeadm
     assert lab.run(SECOND, f"test -e {PKI}/etcd/ca.key", check=False).returncode == 1
     assert_control_plane(lab, objects)

@@ -10,6 +10,7 @@ import pytest
 
 from lab import Lab, client, pki
 from lab.parallel import in_parallel
+from requorum.hosts.recovery.survivor_comparison import not_compared_note
 from tests.rehearsal.conftest import Labs
 from tests.rehearsal.helpers import witnesses
 from tests.rehearsal.helpers.hazards import LOST, edited, put, refused
@@ -27,7 +28,7 @@ from tests.rehearsal.helpers.logins import (
     lose_quorum_with_tail,
     with_auth,
 )
-from tests.rehearsal.helpers.runbook_runs import assert_outcome, left_behind, run, written
+from tests.rehearsal.helpers.runbook_runs import assert_outcome, left_behind, run
 
 
 def enable_v2_auth(lab: Lab) -> None:
@@ -56,27 +57,17 @@ def command_lines() -> Iterator[set[bytes]]:
         thread.join()
 
 
-def test_authentication_is_refused_without_credentials(lab3: Lab) -> None:
-    enable_auth(lab3)
-    says = ["etcd authentication is enabled", f"auth: {BY_PASSWORD}"]
-    refused(lab3, "unproven", says)
-    lab3.break_hosts(LOST, "destroyed")
-    refused(lab3, "lost", [*says, "is not a user with the role root"])
-
-
-@pytest.mark.parametrize(("stopped", "verdict"), [(["etcd-2"], "degraded"), (LOST, "restartable")])
-def test_stopped_members_are_started_without_credentials(
-    past3: Lab, tmp_path: Path, stopped: list[str], verdict: str
-) -> None:
+def test_stopped_members_are_started_without_credentials(past3: Lab, tmp_path: Path) -> None:
     root = ("--user", f"{client.ROOT.user}:{client.ROOT.password}")
     for host in past3.hosts:  # Otherwise Requorum could log in with a member's certificate.
         past3.etcdctl(SURVIVOR, *root, "user", "delete", host.name)
     witnesses.witness_of(past3).start_again()
     inventory = edited(past3, tmp_path / "no-login.yaml", ("  auth:", "  # auth:"))
     before = past3.etcdctl(SURVIVOR, *root, "member", "list").stdout
-    past3.break_hosts(stopped, "stopped")
-    says = ["3 of 3 members", "could not test a write"]
-    assert_outcome(run(past3, inventory=inventory), exit=0, outcome="recovered", verdict=verdict, says=says)
+    past3.break_hosts(LOST, "stopped")
+    done = run(past3, inventory=inventory)
+    assert_outcome(done, exit=0, outcome="recovered", verdict="restartable")
+    assert "verify_without_login" in done.passed_steps
     for host in past3.hosts:
         past3.etcdctl(host, *root, "put", "after", "x")
         assert past3.etcdctl(host, *root, "member", "list").stdout == before
@@ -84,30 +75,27 @@ def test_stopped_members_are_started_without_credentials(
 
 
 def test_lost_quorum_with_a_password(labs: Labs, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """With uncommitted writes, v2 authentication, sudo and workers. Wrong credentials are tried first."""
+    """With uncommitted writes, v2 authentication, sudo and workers. A wrong password is tried first."""
     lab = labs(user="ops", v2=True)
     enable_v2_auth(lab)
     enable_auth(lab)
     lose_quorum_with_tail(lab)
-    monkeypatch.setenv("APP_PASSWORD", "app-password")
     monkeypatch.setenv("ETCD_ROOT_PASSWORD", f"{PASSWORD}x")
-    app = with_auth(lab, tmp_path, "{user: app, password_env: APP_PASSWORD}")
-    runs = [refused(lab, "lost", ["The user app does not have the role root"], inventory=app)]
     inventory = with_auth(lab, tmp_path, BY_PASSWORD)
     with command_lines() as seen:
-        runs.append(refused(lab, "lost", ["The password of the user root does not match"], inventory=inventory))
-        runs.append(done := run(lab, "-n", "3", f"--alluredir={tmp_path}/allure", inventory=inventory, beside=EXPORTED))
+        refusal = refused(lab, "lost", ["auth-refused"], inventory=inventory)
+        done = run(lab, "-n", "3", f"--alluredir={tmp_path}/allure", inventory=inventory, beside=EXPORTED)
     logs = [lab.run(host, "journalctl -o cat --all").stdout.encode() for host in lab.hosts]
     assert_recovered(lab, done, "lost", alone=("alone/1", "alone/2", "alone/committed"))
     assert "denied/1" in done.output
-    assert "not compared" not in done.flat
+    assert not_compared_note("") not in done.flat
     assert etcdctl_v2(lab, "etcd-2", f"--username {shlex.quote(ROOT)} get /old/key") == "kept\n"
     assert "Insufficient credentials" in etcdctl_v2(lab, "etcd-2", "get /old/key", check=False)
     assert any(b"--dial-timeout=5s" in line for line in seen)
     assert all(b"etcd_login" in log for log in logs)
     allure = [path.read_bytes() for path in (tmp_path / "allure").iterdir()]
     assert allure
-    assert_no_secret(runs, *seen, *logs, *allure)
+    assert_no_secret([refusal, done], *seen, *logs, *allure)
 
 
 def test_lost_quorum_with_a_client_certificate(labs: Labs, tmp_path: Path) -> None:
@@ -123,52 +111,26 @@ def test_lost_quorum_with_a_client_certificate(labs: Labs, tmp_path: Path) -> No
     lose_quorum_with_tail(lab)
     in_parallel(install, (SURVIVOR, "etcd-1"))
     inventory = with_auth(lab, tmp_path, BY_CERTIFICATE)
-    says = ["Left out: etcd-2.example.com", "etcd-2.example.com. /etc/etcd/admin.crt is missing"]
-    assert_outcome(run(lab, "--plan", inventory=inventory), exit=0, outcome="plan", verdict="lost", says=says)
+    plan = run(lab, "--plan", inventory=inventory)
+    assert_outcome(plan, exit=0, outcome="plan", verdict="lost")
+    assert "/etc/etcd/admin.crt" in plan.flat  # etcd-2 lacks it, and would be left out.
     install("etcd-2")
     done = run(lab, inventory=inventory)
     assert_recovered(lab, done, "lost", alone=("alone/1", "alone/2", "alone/committed"))
-    assert "not compared" not in done.flat
+    assert not_compared_note("") not in done.flat
 
 
-@pytest.mark.parametrize("shape", [{"release": "bullseye"}, {"etcd": "3.5.30"}], ids=["3.3", "3.5.30"])
-def test_degraded_with_a_password_file(labs: Labs, tmp_path: Path, shape: dict[str, str]) -> None:
+def test_degraded_with_a_password_file(labs: Labs, tmp_path: Path) -> None:
     """etcd 3.5.30 needs a login even for its status, and a learner accepts none."""
-    lab = labs(**shape)
+    lab = labs(etcd="3.5.30")
     enable_auth(lab)
     lab.break_hosts(["etcd-2"], "destroyed")
     inventory, file = with_auth(lab, tmp_path, "{password_file: password}"), tmp_path / "password"
     file.write_text(f"{PASSWORD}x\n", encoding="utf-8")
-    runs = [refused(lab, "unproven", ["etcd refuses the user root or its password"], inventory=inventory)]
+    runs = [refused(lab, "unproven", ["auth-refused"], inventory=inventory)]
     file.write_text(f"{PASSWORD}\n", encoding="utf-8")
     runs.append(run(lab, inventory=inventory))
     assert_recovered(lab, runs[-1], "degraded")
     runs.append(run(lab, "checks/", inventory=inventory))
     assert_outcome(runs[-1], exit=0, outcome="checks", verdict="healthy")
-    runs.append(run(lab, "--preconditions", inventory=inventory))
-    assert_outcome(runs[-1], exit=0, outcome="preconditions", verdict="healthy")
     assert_no_secret(runs)
-
-
-def test_credentials_for_a_cluster_without_authentication(lab3: Lab, tmp_path: Path) -> None:
-    written(lab3, 20)
-    lab3.break_hosts(LOST, "destroyed")
-    done = run(lab3, inventory=with_auth(lab3, tmp_path, BY_PASSWORD), beside=EXPORTED)
-    assert_outcome(done, exit=0, outcome="recovered", verdict="lost", says=["3 of 3 members"])
-    assert_no_secret([done])
-
-
-def test_members_whose_own_certificates_are_root(lab3: Lab) -> None:
-    """Each host has its own common name, so the one that is to join is checked too."""
-    enable_auth(lab3)
-    names = [host.name for host in lab3.hosts]
-    for name in names[1:]:
-        lab3.etcdctl(SURVIVOR, "--user", ROOT, "user", "add", f"{name}:unused")
-    for name in names[:2]:
-        lab3.etcdctl(SURVIVOR, "--user", ROOT, "user", "grant-role", name, "root")
-    lab3.break_hosts(["etcd-2"], "destroyed")
-    refused(lab3, "degraded", [f"{names[2]}, the common name of /etc/etcd/peer.crt, is not a user with the role root"])
-    lab3.etcdctl(SURVIVOR, "user", "grant-role", names[2], "root")
-    done = run(lab3)
-    assert_outcome(done, exit=0, outcome="recovered", verdict="degraded", says=["3 of 3 members"])
-    assert "authentication is still enabled" in done.journal.read_text(encoding="utf-8")

@@ -11,6 +11,7 @@ from tests.rehearsal.helpers.surroundings import user_with, with_hosts
 
 PASSWORD, WRONG = "Kq7 'é$(x)%s-right", "Kq7-wrong"
 SSH, SUDO = "REQUORUM_SSH_PASSWORD", "REQUORUM_BECOME_PASSWORD"
+LOGIN_NOISE = ("AUTHORISED USE ONLY", "uid=7", "LoadState=nonsense", "oops-from-a-profile")
 
 
 def require_passwords(lab: Lab) -> None:
@@ -25,8 +26,12 @@ def require_passwords(lab: Lab) -> None:
 
 
 def harden(lab: Lab) -> None:
-    """Allow one session for each connection, and let sudo record all input and output."""
+    """Allow one session for each connection, let sudo record all input and output, and print text at each login."""
     for host in lab.hosts:
+        put(lab, host.short, "/etc/issue.net", "AUTHORISED USE ONLY\nuid=7\nstatus=none\n")
+        put(lab, host.short, "/etc/ssh/sshd_config.d/banner.conf", "Banner /etc/issue.net\n")
+        for profile in ("/home/ops/.bashrc", "/root/.bashrc", "/etc/profile.d/shout.sh", "/etc/bash.bashrc"):
+            put(lab, host.short, profile, "echo LoadState=nonsense; echo uid=9; echo oops-from-a-profile >&2\n")
         put(lab, host.short, "/etc/ssh/sshd_config.d/00-sessions.conf", "MaxSessions 1\n")
         put(lab, host.short, "/etc/sudoers.d/log", "Defaults log_input, log_output, !use_pty\n", mode="0440")
         lab.run(host, "systemctl restart ssh")
@@ -67,21 +72,23 @@ def test_recovery_with_a_login_password_and_a_sudo_password(lab3: Lab, tmp_path:
     harden(lab3)
     inventory = with_hosts(lab3, tmp_path / "i.yaml", {}, user="ops", sudo="true")
 
-    for variables, phrase in [
-        ({}, "The host also offers password login"),
-        ({SSH: WRONG}, "the password was refused"),
-        ({SSH: PASSWORD}, "Give the sudo password with --ask-become-pass"),
-        ({SSH: PASSWORD, SUDO: WRONG}, "sudo refused the password"),
+    for variables, code in [
+        ({}, "no-host-reachable"),
+        ({SSH: WRONG}, "no-host-reachable"),
+        ({SSH: PASSWORD}, "host-login-failed"),
+        ({SSH: PASSWORD, SUDO: WRONG}, "host-login-failed"),
     ]:
         done = run(lab3, inventory=inventory, beside=variables)
-        assert (done.summary["class"], phrase in done.flat) == ("refused", True), done.output
+        assert_outcome(done, exit=6, outcome="refused", verdict="unproven", problems=[code])
         assert_no_password_in(done)
     assert (failures(lab3, "sshd"), failures(lab3, "sudo")) == ([1, 1, 1], [1, 1, 0])
 
     done = run(lab3, "-n", "2", inventory=inventory, beside={SSH: PASSWORD, SUDO: PASSWORD})
-    assert_outcome(done, exit=0, outcome="recovered", verdict="lost", says=["3 of 3 members"])
+    assert_outcome(done, exit=0, outcome="recovered", verdict="lost")
     assert_cluster_complete(lab3, writes)
     assert_no_data_in_sudo_log(lab3)
+    evidence = done.output + done.journal.read_text(encoding="utf-8") + done.report.read_text(encoding="utf-8")
+    assert [text for text in LOGIN_NOISE if text in evidence] == []
     assert_no_password_in(done)
     assert (failures(lab3, "sshd"), failures(lab3, "sudo")) == ([1, 1, 1], [1, 1, 0])
     assert [host.short for host in lab3.hosts if "Kq7" in lab3.run(host, "journalctl -o cat").stdout] == []

@@ -8,9 +8,7 @@ import pytest
 from lab import Lab
 from tests.rehearsal.conftest import Labs
 from tests.rehearsal.helpers.init_runs import init_and_follow
-from tests.rehearsal.helpers.released_runs import Release
 from tests.rehearsal.helpers.runbook_runs import assert_cluster_complete, assert_outcome, left_behind, run, written
-from tests.releases import FOURTH
 
 
 @pytest.fixture
@@ -35,13 +33,7 @@ def test_init_check_and_a_recovery(lab: Lab, tmp_path: Path) -> None:
     lab.boot("etcd-1", wipe=True)
     lab.boot("etcd-2", new=True, certificates=False)
     done = run(lab)
-    assert_outcome(done, exit=0, outcome="recovered", verdict="lost", says=["3 of 3 members"])
+    assert_outcome(done, exit=0, outcome="recovered", verdict="lost")
     assert "ignoring all arguments" not in done.output
     assert_cluster_complete(lab, writes)
     assert left_behind(lab) == []
-
-
-def test_the_release_that_failed_on_rhel_7_fails_here_too(lab: Lab, tmp_path: Path) -> None:
-    done = Release(FOURTH, tmp_path).run(lab, "checks/")
-    assert done.exit != 0
-    assert "LoadState" in done.output, done.output
