@@ -101,6 +101,11 @@ class SabotagedRun:
         """What the run has printed so far."""
         return (self._meeting / "output").read_text(encoding="utf-8")
 
+    @property
+    def kinds_of_change(self) -> set[str]:
+        """The class names of the changes that the run has come to so far."""
+        return set((self._meeting / "kinds").read_text(encoding="utf-8").split())
+
     def has_reported(self, event: str) -> bool:
         """Return whether the saboteur has reported `reached`, `begun` or `ended` for the point."""
         return (self._meeting / event).exists()

@@ -16,6 +16,7 @@ The plugin reports its progress by creating files:
 - reached: the run is at the point.
 - begun: the first command of the change is running on the host.
 - ended: the change has ended, with or without success.
+- kinds: the class of each change that the run has come to, one on each line.
 """
 
 import json
@@ -25,7 +26,7 @@ import signal
 import threading
 import time
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Any
 
@@ -72,6 +73,7 @@ class Saboteur:
 
     def send_changes(self, send: Callable[..., Iterator[bool]], step: str, changes: Sequence[Change]) -> Iterator[bool]:
         """Apply the changes of one command with `send`, and interrupt that if one of them is the point."""
+        self._record_kinds(changes)
         position = self._find_point(step, changes)
         if position is None or not self._claim():
             return send(*changes)
@@ -182,9 +184,15 @@ class Saboteur:
         finally:
             self._may_send.set()
 
+    def _record_kinds(self, changes: Sequence[Change]) -> None:
+        if self._folder is not None:
+            with suppress(FileNotFoundError), (self._folder / "kinds").open("a", encoding="utf-8") as file:
+                file.writelines(f"{type(change).__name__}\n" for change in changes)
+
     def _report(self, name: str) -> None:
         if self._folder is not None:
-            (self._folder / name).touch()
+            with suppress(FileNotFoundError):  # The test does not wait for the workers of a killed controller.
+                (self._folder / name).touch()
 
 
 class _Held:
