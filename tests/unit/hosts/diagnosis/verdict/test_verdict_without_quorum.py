@@ -319,6 +319,16 @@ def test_named_survivor_with_less_data_is_refused() -> None:
     assert "rerun with `--survivor " in advice(found)
 
 
+@pytest.mark.parametrize("named", [None, 0])
+def test_markers_do_not_fix_the_survivor_before_the_forced_start(named: int | None) -> None:
+    """A killed run had selected the member that is behind. Nothing is lost yet, so a better choice still applies."""
+    marker = recovery_marker(survivor=1)
+    behind = with_data(1, last=(2, 90), commit=90, consistent=90)
+    hosts = [replace(host, marker=marker) for host in (with_data(0), behind)]
+    diagnosis = diagnose(*five_with(*hosts, survivor=named))
+    assert (diagnosis.verdict, diagnosis.survivor) == (Verdict.LOST, name(0))
+
+
 def test_named_survivor_without_data_is_refused() -> None:
     found = diagnose(*five_with(with_data(0), with_data(1), survivor=2))
     assert (found.verdict, found.may_continue) == (Verdict.UNPROVEN, False)
