@@ -33,7 +33,8 @@ sys.exit(pytest.main(["tests", "--collect-only", "--strict-markers", "-qq"], plu
 ALWAYS_REHEARSED = {
     "a forced start": "recovery/test_recovery.py::test_the_survivor_was_rebooted",
     "the installed command": "recovery/test_recovery.py::test_two_of_three_lose_power_and_data",
-    "a resume": "interruptions/test_kill_matrix.py::test_rerun_recovers_after_a_fault",
+    "a resume": "interruptions/test_rounds.py::test_connection_is_cut_between_two_changes_of_one_command",
+    "the guard of the interruptions": "interruptions/test_rounds.py::test_every_kind_of_change_has_a_round",
     "an abort": "recovery/test_abort.py::test_abort_restores_the_original_state",
     "a restore": "backups/test_restore.py::test_backup_total_loss_and_restore",
     "RHEL 7": "hosts/test_rhel7.py::test_init_check_and_a_recovery",
@@ -97,11 +98,6 @@ def test_every_test_is_in_one_tier(tests: list[Collected]) -> None:
 def test_ci_can_run_each_test_once_unless_it_is_on_request(tests: list[Collected], in_every_run: list[str]) -> None:
     expected = [test.name for test in tests if not test.has_marker("on_request")]
     assert Counter(in_every_run + select(tests, "rotating")) == Counter(expected)
-
-
-def test_no_round_of_a_kill_matrix_is_drawn(tests: list[Collected]) -> None:
-    drawn = [name for name in select(tests, "rotating") if "test_kill_matrix" in name]
-    assert [name for name in drawn if "::test_recorded_points_match" not in name] == []
 
 
 def test_every_run_has_every_unit_and_plugin_test(tests: list[Collected], in_every_run: list[str]) -> None:
