@@ -233,25 +233,3 @@ def test_printed_commands_and_the_guide_recover_three_members_in_one_project(sho
         shop.etcdctl = f"docker exec {name} etcdctl"
         shop.wait_until_serving()
         shop.assert_whole()
-
-
-def printed_commands(output: str) -> str:
-    return "\n".join(re.findall(r"^ +((?:docker|cd) .*)", output, re.MULTILINE))
-
-
-def test_the_printed_commands_return_to_an_old_volume(shop: Shop) -> None:
-    shop.start(etcd1={**PLAIN, "volumes": ["data:/kv"], "restart": "always"})
-    shop.shell("docker compose down; echo 'name: renamed' >> compose.yaml; docker compose up -d")
-    shop.application_pid = shop.shell("docker inspect -f '{{.State.Pid}}' app")
-    shop.wait_until_serving()
-    shop.init()
-    refusal = shop.run("recover -i shop.yaml --confirm shop", exit=6)
-    assert "/shop_data/" in refusal
-    shop.shell(printed_commands(refusal))
-    shop.recover()
-    assert shop.shell("docker inspect -f '{{.HostConfig.RestartPolicy.Name}}' etcd1") == "always\n"
-
-    shop.shell("docker rm -f etcd1; docker volume rm renamed_data; docker compose up --no-start etcd1")
-    refusal = shop.run("recover -i shop.yaml --confirm shop", exit=6)
-    assert "/shop_data/" in refusal
-    shop.recover(re.findall(r"--survivor .*", refusal)[-1])

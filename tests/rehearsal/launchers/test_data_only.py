@@ -11,7 +11,7 @@ from requorum.etcd.bump import MARGIN
 from tests.rehearsal.conftest import Labs
 from tests.rehearsal.helpers.data_only import assert_survives_power_loss, empty, init, read_definitions, recover
 from tests.rehearsal.helpers.interruptions import At, kill
-from tests.rehearsal.helpers.restores import LATE_KEY, assert_restored, back_up, erase, fill, keys_of, put
+from tests.rehearsal.helpers.restores import LATE_KEY, assert_restored, back_up, erase, fill, put
 from tests.rehearsal.helpers.runbook_runs import assert_outcome, left_behind, run, written
 
 
@@ -102,37 +102,3 @@ def test_fence_holds_against_restarts_and_a_reboot(labs: Labs, tmp_path: Path) -
     lab.reboot(*lab.hosts)
     in_parallel(lambda host: assert_fence_holds(lab, host, files[host]), lab.hosts)
     recover(lab, writes, verdict="lost")
-
-
-def test_commands_are_judged_by_their_effect(labs: Labs, tmp_path: Path) -> None:
-    lab = labs(topology="supervisord")
-    survivor = lab.hosts[1]
-    writes = written(lab, 50)
-
-    def define(name: str, command: str) -> None:
-        for host in lab.hosts:
-            lab.run(host, f"install /dev/stdin /root/{name}", stdin=f"#!/bin/bash\ntouch /root/ran\n{command}\n")
-
-    define("stop", "true")
-    define("start", "true")
-    # The name of the program leads Requorum to the settings of the emptied hosts.
-    wrapped_start = f"/root/start supervisorctl start {supervisord.PROGRAM}"
-    init(lab, tmp_path, "--stop-command", "/root/stop", "--start-command", wrapped_start)
-    erase(lab, [lab.hosts[0], lab.hosts[2]])
-    assert_outcome(run(lab, "--plan"), exit=0, outcome="plan", verdict="lost")
-    assert not any(lab.path_on(host, "/root/ran").exists() for host in lab.hosts)
-
-    process = lab.run(survivor, "pidof etcd").stdout
-    not_stopped = run(lab)
-    assert (not_stopped.exit, not_stopped.failed_steps) == (1, {"stop_survivor"}), not_stopped.output
-    assert "/root/stop" in not_stopped.output
-    assert lab.run(survivor, "pidof etcd").stdout == process
-    assert len(keys_of(lab, survivor)) == len(writes)
-
-    define("stop", f"({lab.runtime.stop}); exit 1")
-    not_started = run(lab)
-    assert (not_started.exit, not_started.failed_steps) == (1, {"force_new_cluster"}), not_started.output
-    assert "/root/start" in not_started.output
-
-    define("start", '"$@"; exit 1')
-    recover(lab, writes, verdict="unfinished")

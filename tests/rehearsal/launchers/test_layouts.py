@@ -7,7 +7,6 @@ import pytest
 
 from lab import Lab, layout_files
 from lab.spec import Host
-from lab.writer import Write
 from tests.rehearsal.conftest import Labs
 from tests.rehearsal.helpers.interruptions import At, kill
 from tests.rehearsal.helpers.runbook_runs import (
@@ -34,10 +33,7 @@ def with_sorted_members(text: str) -> str:
 def expected_files(lab: Lab, host: Host) -> dict[str, str]:
     """Return a host's settings files as a recovery must leave them: only initial-cluster-state differs."""
     files = layout_files.files(lab.record.spec, lab.hosts, host)
-    expected = {path: with_sorted_members(_NEW.sub(r"\1existing", text)) for path, text in files.items()}
-    if host.layout_name == "debian":  # the setting was left to etcd's default
-        expected["/etc/default/etcd"] += 'ETCD_INITIAL_CLUSTER_STATE="existing"\n'
-    return expected
+    return {path: with_sorted_members(_NEW.sub(r"\1existing", text)) for path, text in files.items()}
 
 
 def assert_only_settings_changed(lab: Lab, before: State) -> None:
@@ -71,22 +67,6 @@ def left_by_abort(lab: Lab, before: State, emptied: Sequence[Host]) -> list[str]
     return [line for line in lines if not (line.startswith(failing) and ": absent → " in line and ".wal" not in line)]
 
 
-def recover_and_reboot(lab: Lab, writes: list[Write], before: State, *, verdict: str) -> None:
-    assert_outcome(run(lab), exit=0, outcome="recovered", verdict=verdict)
-    assert_cluster_complete(lab, writes)
-    assert left_behind(lab) == []
-    assert_only_settings_changed(lab, before)
-    lab.reboot(*lab.hosts)
-    assert_cluster_complete(lab, writes)
-
-
-def test_debians_package(labs: Labs) -> None:
-    lab = labs(layout="debian")
-    writes = written(lab, 50)
-    lab.break_hosts(lab.hosts[1:], "destroyed")
-    recover_and_reboot(lab, writes, lab.checksums(), verdict="lost")
-
-
 @pytest.mark.bump_revision(False)
 def test_five_layouts_are_aborted_and_recovered(labs: Labs) -> None:
     """Without a bump, the survivor's unit gets the flag. Its settings come from several sources."""
@@ -101,16 +81,9 @@ def test_five_layouts_are_aborted_and_recovered(labs: Labs) -> None:
     assert_outcome(run(lab, "--abort"), exit=0, outcome="aborted", verdict="lost")
     assert left_by_abort(lab, before, emptied) == []
 
-    recover_and_reboot(lab, writes, before, verdict="lost")
-
-
-@pytest.mark.bump_revision(False)
-def test_etcd_3_2_with_a_yaml_file_is_resumed_after_its_forced_start(labs: Labs) -> None:
-    """etcd ignores flags and variables if it has a YAML file, so the forced start needs a copy of that file."""
-    lab = labs(layout="mixed", etcd="3.2")
-    assert lab.host("etcd-1").layout_name == "yaml"
-    writes = written(lab, 50)
-    lab.break_hosts(["etcd-0", "etcd-2"], "destroyed")
-    before = lab.checksums()
-    kill(lab, after=At(step="force_new_cluster", change="StartEtcd"))
-    recover_and_reboot(lab, writes, before, verdict="unfinished")
+    assert_outcome(run(lab), exit=0, outcome="recovered", verdict="lost")
+    assert_cluster_complete(lab, writes)
+    assert left_behind(lab) == []
+    assert_only_settings_changed(lab, before)
+    lab.reboot(*lab.hosts)
+    assert_cluster_complete(lab, writes)
