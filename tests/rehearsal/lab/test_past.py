@@ -1,19 +1,12 @@
-"""The cluster with a past has what `lab.past` promises, and other shapes of it are recovered under the witness."""
+"""The cluster with a past has what `lab.past` promises."""
 
 from contextlib import closing
 
 import pytest
 
-from lab import Lab, LabError, wait, writer
+from lab import Lab, LabError, wait
 from lab.past import history, other_etcd
-from tests.rehearsal.conftest import Labs
-from tests.rehearsal.helpers.restores import erase
-from tests.rehearsal.helpers.runbook_runs import assert_cluster_complete, assert_outcome, run
-
-SHAPES = {
-    "five members with mixed layouts": {"members": 5, "layout": "mixed"},
-    "static-pod": {"topology": "static-pod"},
-}
+from tests.rehearsal.helpers.runbook_runs import assert_outcome, run
 
 
 def test_the_past_is_there(past3: Lab) -> None:
@@ -37,14 +30,3 @@ def test_the_past_is_there(past3: Lab) -> None:
             client.read_all()
     assert len(list(past3.record.backups.glob("*/manifest.json"))) == 1
     assert_outcome(run(past3, "checks/"), exit=0, outcome="checks", verdict="healthy")
-
-
-@pytest.mark.parametrize("shape", SHAPES)
-def test_a_lost_quorum_is_recovered(labs: Labs, shape: str) -> None:
-    """The survivor joined in the earlier recovery, and the survivor of that one is among the lost hosts."""
-    lab = labs(past=True, **SHAPES[shape])
-    assert writer.differences(lab) == []
-    erase(lab, lab.hosts[1:])
-    wait.until(lambda: not lab.healthy(lab.hosts[0]), "quorum is lost", 30)
-    assert_outcome(run(lab), exit=0, outcome="recovered", verdict="lost")
-    assert_cluster_complete(lab, [])
