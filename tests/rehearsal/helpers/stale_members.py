@@ -1,6 +1,5 @@
 """Bring removed members back with their old data, and judge what becomes of them."""
 
-import re
 from contextlib import closing
 from pathlib import Path
 
@@ -18,7 +17,6 @@ from tests.rehearsal.helpers.runbook_runs import (
     state,
     written,
 )
-from tests.rehearsal.helpers.sabotage import sabotaged
 
 SURVIVOR = "etcd-0"
 LOST = ["etcd-1", "etcd-2"]
@@ -76,14 +74,3 @@ def assert_rejoined(lab: Lab, done: Done, writes: list[Write], *, lost_keys: int
     assert [key for key in writer.read_all(lab, SURVIVOR) if key.startswith(b"old/")] == []
     assert_cluster_complete(lab, writes)
     assert left_behind(lab) == []
-
-
-REVISIONS_NOTE = re.compile(
-    r"note 47 (\S+): The removed member is at revision \d+, the survivor at \d+\.".replace(" ", r"\s+")
-)
-
-
-def killed(lab: Lab, point: str, inventory: Path, how: str = "before") -> None:
-    """Kill a run with SIGKILL just before or after this change."""
-    done = sabotaged(lab, {"point": point, "how": how}, inventory=inventory)
-    assert done.returncode == -9, done.stdout

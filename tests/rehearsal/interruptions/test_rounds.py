@@ -231,7 +231,7 @@ def test_connection_is_cut_between_two_changes_of_one_command(labs: Labs) -> Non
         if isinstance(entry.record, ChangeEnded) and entry.record.step.startswith("test_force_new_cluster["):
             results.add(entry.record.result)
     assert results == {"unknown"}, "the changes did not share one command"
-    lab.run(SURVIVOR, f"ls {data}/*-before-bump/member/snap/db")
+    lab.run(SURVIVOR, f"ls {data}/*-before-bump/*/member/snap/db")
     lab.run(SURVIVOR, f"ls {data}/*-bump.*/member/snap/db && [ ! -e {data}/member ]")
     lab.run(SURVIVOR, f"[ -f {FENCE} ] && ! pidof etcd")
 
