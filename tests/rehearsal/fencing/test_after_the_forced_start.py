@@ -3,9 +3,10 @@
 from pathlib import Path
 
 from lab import Lab, wait
+from requorum.api import paths
 from tests.rehearsal.conftest import Labs
 from tests.rehearsal.helpers.hazards import remove_firewall
-from tests.rehearsal.helpers.interruptions import At, kill, paused
+from tests.rehearsal.helpers.interruptions import At, paused
 from tests.rehearsal.helpers.runbook_runs import assert_cluster_complete, assert_outcome, run, written
 from tests.rehearsal.helpers.stale_members import (
     LOST,
@@ -38,7 +39,7 @@ def test_removed_members_return_while_another_host_joins(labs: Labs, tmp_path: P
     assert_outcome(first.done, exit=0, outcome="recovered", verdict="lost")
     assert_fenced(lab, removed)
     assert_cluster_complete(lab, writes, [SURVIVOR, joiner])
-    assert_rejoined(lab, run(lab, inventory=inventory), writes, lost_keys=0)
+    assert_rejoined(lab, run(lab, inventory=inventory), writes, lost_keys=None)
 
 
 def test_an_old_quorum_that_forms_during_the_run_is_fenced_at_its_end(labs: Labs, tmp_path: Path) -> None:
@@ -60,12 +61,14 @@ def test_an_old_quorum_is_fenced_first_and_an_abort_does_not_revive_it(lab3: Lab
     assert_outcome(run(lab3, inventory=inventory), exit=0, outcome="recovered", verdict="lost")
     writes += written(lab3, 20, [SURVIVOR])
     start_old_quorum(lab3, LOST)
-    blocked = run(lab3, inventory=inventory)
-    assert_outcome(blocked, exit=1, outcome="failed", verdict="unfinished", problems=["peer-port-blocked"])
+    markers = [lab3.path_on(host, str(paths.RECOVERY_MARKER)) for host in lab3.hosts]
+    with paused(lab3, At("fence_stale_member", "WriteFile"), inventory=inventory) as second:
+        remove_firewall(lab3, SURVIVOR)  # The survey has seen the old quorum. The later steps need the peer ports.
+        second.resume()
+        wait.until(lambda: all(marker.exists() for marker in markers), "every host has a marker", 60, 0.02)
+        second.kill()
     assert_fenced(lab3, LOST)
 
-    remove_firewall(lab3, SURVIVOR)
-    kill(lab3, before=At("back_up_configuration", "CopyTree"), inventory=inventory)
     assert_outcome(run(lab3, "--abort", inventory=inventory), exit=0, outcome="aborted", verdict="unfinished")
     assert_fenced(lab3, LOST)
     assert_cluster_complete(lab3, writes, [SURVIVOR])

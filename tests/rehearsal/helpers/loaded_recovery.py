@@ -10,26 +10,25 @@ from lab.load import TimedWrite
 from lab.witness.loss import MISSING, AbsentWrite, describe_loss, is_admitted, judge_loss
 from requorum.etcd.bump import MARGIN
 from tests.rehearsal.helpers.loads import LEASED, V2, mixed_load
-from tests.rehearsal.helpers.power_loss import Pattern, lose, oracle, without_leader
-from tests.rehearsal.helpers.runbook_runs import SEED, Done, assert_outcome, declared_lost, left_behind, run
+from tests.rehearsal.helpers.power_loss import lose_all_power, oracle, without_leader
+from tests.rehearsal.helpers.runbook_runs import SEED, Done, assert_outcome, left_behind, run
 from tests.rehearsal.helpers.v2_clients import served
 
 
-def recover_under_load(lab: Lab, pattern: Pattern, rng: random.Random, tmp_path: Path) -> None:
+def recover_under_load(lab: Lab, rng: random.Random, tmp_path: Path) -> None:
+    """Cut the power of all hosts under load, and assert that a recovery keeps every write in the survivor's WAL."""
+    survivor = rng.choice(lab.hosts)
     with mixed_load(lab, 6, rng) as load:
         load.wait_for(rng.randrange(100, 300))
-        remaining = lose(lab, pattern, load)
+        lose_all_power(lab, survivor)
         gone_at = time.monotonic()
-        without_leader(lab, remaining)
-        oracles = {host.name: oracle(lab, host, tmp_path) for host in remaining}
-        lost = pattern.lost if pattern.how == "dead" else ()
-        done = run(lab, inventory=declared_lost(lab, lost, tmp_path / "inventory.yaml"))
+        without_leader(lab, [survivor])
+        expected = oracle(lab, survivor, tmp_path)
+        done = run(lab)
         assert_outcome(done, exit=0, outcome="recovered", verdict="lost")
         load.wait_for(30)
-    survivor = str(done.summary["survivor"])
-    expected = oracles[survivor]
-    wanted = [host for host in lab.hosts if host.short not in lost]
-    lab.wait_healthy(wanted, within=30)
+    assert done.summary["survivor"] == survivor.name
+    lab.wait_healthy(within=30)
     found = writer.read_all(lab, survivor)
 
     acknowledged = [one for one in load.writes if one.revision is not None and not one.key.startswith(LEASED)]
@@ -38,15 +37,15 @@ def recover_under_load(lab: Lab, pattern: Pattern, rng: random.Random, tmp_path:
     after = [one for one in acknowledged if one.began >= gone_at]
     only_lost = len(before) - len(promised)
     print(
-        f"\nseed {SEED}, {lab.record.spec.release}: {pattern.description}; {len(before)} acknowledged until the loss, of which "
-        f"{only_lost} not in the WAL of {survivor}; {expected.tail} uncommitted WAL entries; {len(after)} acknowledged after it; "
-        f"{done.seconds:.0f} s"
+        f"\nseed {SEED}, {lab.record.spec.release}: {len(before)} acknowledged until the loss, of which "
+        f"{only_lost} not in the WAL of {survivor.name}; {expected.tail} uncommitted WAL entries; "
+        f"{len(after)} acknowledged after it; {done.seconds:.0f} s"
     )
     assert after, "the recovered cluster accepts writes"
     v2_writes = {one.key: one.value for one in [*promised, *after] if one.key.startswith(V2)}
     if lab.record.spec.v2:
         assert any(one.key.startswith(V2) for one in promised), "the survivor's WAL has v2 writes"
-        for host in wanted:
+        for host in lab.hosts:
             assert v2_writes.items() <= served(lab, host).items(), host
     for one in [*promised, *after]:
         if one.key.startswith(V2):
@@ -57,7 +56,7 @@ def recover_under_load(lab: Lab, pattern: Pattern, rng: random.Random, tmp_path:
 
     kept_keys = {key.decode() for key in found}
     if lab.record.spec.v2:
-        kept_keys |= served(lab, lab.host(survivor)).keys()
+        kept_keys |= served(lab, survivor).keys()
     _assert_true_loss(done, load.writes, kept_keys)
 
     # Every key must match the prediction at its revision, so no entry was applied twice or unexpectedly.
@@ -75,9 +74,8 @@ def recover_under_load(lab: Lab, pattern: Pattern, rng: random.Random, tmp_path:
     assert {k: (v.create_revision, v.mod_revision, v.version) for k, v in at_revision.items()} == {
         k: (v.created, v.changed, v.version) for k, v in predicted.items()
     }
-    assert writer.differences(lab, wanted) == []
-    if not lost:
-        assert left_behind(lab) == []
+    assert writer.differences(lab) == []
+    assert left_behind(lab) == []
 
 
 def _assert_true_loss(done: Done, sent: list[TimedWrite], kept_keys: set[str]) -> None:

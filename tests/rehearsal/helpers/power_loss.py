@@ -7,8 +7,6 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from lab import Lab, wait
-from lab.load import Load
-from lab.parallel import in_parallel
 from lab.spec import Host
 from requorum.etcd.storage.backend import read_image
 from requorum.etcd.storage.expected_state import Prediction
@@ -17,7 +15,6 @@ from requorum.hosts.storage.member_data import predict_keys
 from tests.real_etcd.tail_cluster import Etcd
 from tests.real_etcd.tail_host import LocalHost, facts_of, read
 from tests.real_etcd.tail_images import KINDS, Newest
-from tests.real_etcd.tail_images import commit_below as commit_below
 from tests.real_etcd.tail_oracle import begins_with_first_entry, keys_in_log, v2_keys_in_log
 from tests.rehearsal.helpers.journals import step_name
 from tests.rehearsal.helpers.killed_runs import changes
@@ -31,51 +28,17 @@ KEYS = rb"/load/\d+/\d+"
 """The keys that the load's clients write, once each. Leased keys are left out, because they expire."""
 
 
-@dataclass(frozen=True)
-class Pattern:
-    """One way to lose quorum."""
-
-    lost: tuple[str, ...]
-    how: str
-    """What happens to the lost hosts: `dead` ones stay off, and `destroyed` ones boot without data."""
-    all_lose_power: bool
-    """The other hosts lose power at the same moment, and boot again."""
-    lagging: bool
-    """The other members are frozen for a while first, so the lost ones acknowledge writes without them."""
-
-    @classmethod
-    def drawn(cls, lab: Lab, chance: random.Random) -> Pattern:
-        """Return a random pattern that loses a majority of the hosts, but not all."""
-        short = [host.short for host in lab.hosts]
-        count = chance.randrange(len(short) // 2 + 1, len(short))
-        lost = tuple(sorted(chance.sample(short, count)))
-        return cls(lost, chance.choice(("dead", "destroyed")), chance.random() < 0.6, chance.random() < 0.25)
-
-    @property
-    def description(self) -> str:
-        too = "; the others lose power at the same moment, and come back" if self.all_lose_power else ""
-        return f"{', '.join(self.lost)} {self.how}{too}" + ("; the others were frozen before" if self.lagging else "")
-
-
-def lose(lab: Lab, pattern: Pattern, load: Load) -> list[Host]:
-    """Apply the pattern and return the remaining hosts. A host that reboots loses whatever it had not synced."""
-    remaining = [host for host in lab.hosts if host.short not in pattern.lost]
-    if pattern.lagging:
-        in_parallel(lambda host: lab.run(host, "kill -STOP $(pidof etcd)"), remaining)
-        load.wait_for(40)
-    lab.power_off(*pattern.lost, *(remaining if pattern.all_lose_power else ()))
-    if pattern.all_lose_power:
-        for host in remaining:  # a host that is killed keeps its page cache
-            KINDS["cut after the last synced entry"](Newest(lab.data_directory(host)), random.Random(0))
-        lab.boot(*remaining)
-        lab.wait_peers_listen(remaining)
-    elif pattern.lagging:
-        in_parallel(lambda host: lab.run(host, "kill -CONT $(pidof etcd)"), remaining)
-    if pattern.how == "destroyed":
-        for name in pattern.lost:
-            lab.destroy_data(name)
-        lab.boot(*pattern.lost)
-    return remaining
+def lose_all_power(lab: Lab, survivor: Host) -> None:
+    """Cut the power of all hosts at once. The survivor boots with what it had synced, and the others without data."""
+    others = [host for host in lab.hosts if host != survivor]
+    lab.power_off(*lab.hosts)
+    # A host that is killed keeps its page cache, so the unsynced records are removed here.
+    KINDS["cut after the last synced entry"](Newest(lab.data_directory(survivor)), random.Random(0))
+    lab.boot(survivor)
+    lab.wait_peers_listen([survivor])
+    for host in others:
+        lab.destroy_data(host)
+    lab.boot(*others)
 
 
 def grow_tail(lab: Lab, host: str) -> None:
@@ -84,12 +47,6 @@ def grow_tail(lab: Lab, host: str) -> None:
     KINDS["cut after the last synced entry"](Newest(lab.data_directory(host)), random.Random(0))
     lab.boot(host)
     lab.wait_peers_listen([host])
-
-
-def index_of_last_entry_with(data: Path, text: bytes) -> int:
-    """Return the index of the last WAL entry that contains `text`."""
-    _, entries = read_entries([(path.name, path.read_bytes()) for path in data.glob("member/wal/*.wal")], 0)
-    return max(entry.index for entry in entries if text in entry.data)
 
 
 def assert_tail_kept(done: Done) -> None:

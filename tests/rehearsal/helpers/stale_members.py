@@ -66,7 +66,7 @@ def is_running(lab: Lab, host: str) -> bool:
     return bool(lab.run(host, "pidof etcd", check=False).stdout)
 
 
-def assert_rejoined(lab: Lab, done: Done, writes: list[Write], *, lost_keys: int) -> None:
+def assert_rejoined(lab: Lab, done: Done, writes: list[Write], *, lost_keys: int | None) -> None:
     """Assert that all hosts are members again, and that the writes of the removed members were counted but not merged."""
     assert_outcome(done, exit=0, outcome="recovered", verdict="unfinished")
     assert {"compare_stale_member", "list_discarded_keys"} <= done.passed_steps

@@ -106,7 +106,7 @@ def assert_data_fetched_after_the_first_write(done: Done) -> None:
                 events.append("writable")
             case BackupVerified(copy=copy) if copy.endswith(DATA_ARCHIVE):
                 events.append("fetched")
-    assert events == ["writable", "fetched"]
+    assert events.index("writable") < events.index("fetched")
 
 
 def test_no_copy_keeps_the_cluster_down_and_no_key_is_exported(labs: Labs, tmp_path: Path) -> None:

@@ -7,7 +7,6 @@ from requorum.etcd.versions import capabilities
 from tests.real_etcd.tail_cluster import Etcd
 from tests.rehearsal.conftest import OWN_ETCD, Labs
 from tests.rehearsal.helpers.loaded_recovery import recover_under_load
-from tests.rehearsal.helpers.power_loss import Pattern
 from tests.rehearsal.helpers.runbook_runs import chance
 
 
@@ -18,6 +17,4 @@ def has_v2() -> bool:
 
 def test_all_hosts_lose_power_and_two_come_back_empty(labs: Labs, tmp_path: Path) -> None:
     lab = labs(v2=has_v2())
-    rng = chance("power loss", 1)
-    lost = tuple(sorted(rng.sample([host.short for host in lab.hosts], 2)))
-    recover_under_load(lab, Pattern(lost, "destroyed", all_lose_power=True, lagging=False), rng, tmp_path)
+    recover_under_load(lab, chance("power loss"), tmp_path)
