@@ -9,7 +9,7 @@ import sys
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from lab import Lab, k3s, wait
+from lab import Lab, k3s
 from lab.client import KeyValue
 from lab.parallel import in_parallel
 from lab.spec import ALL_PROGRAMS, Host
@@ -72,20 +72,14 @@ class Cluster:
         assert not any(member.get("isLearner") for member in members), members
         return {member["name"].partition(".")[0]: member["ID"] for member in members}
 
-    def log(self, host: str) -> str:
-        return self.lab.run(host, "journalctl -u k3s -o cat --no-pager").stdout
-
-    def wait_for_log(self, host: str, words: str) -> None:
-        wait.until(lambda: words in self.log(host), f"k3s on {host} logs {words!r}", 60, every=0.5)
-
     def stop(self, *hosts: str) -> None:
         in_parallel(lambda host: self.lab.run(host, "systemctl stop k3s"), hosts)
 
-    def empty(self, *hosts: str, also: tuple[str, ...] = ()) -> None:
-        """Stop the servers and delete their data, and `also` these entries of the server's directory."""
+    def empty(self, *hosts: str) -> None:
+        """Stop the servers and delete their data."""
         self.stop(*hosts)
         for host in hosts:
-            self.lab.run(host, f"cd {k3s.HOME} && rm -r db {shlex.join(also)}")
+            self.lab.run(host, f"rm -r {k3s.HOME}/db")
 
     def damage_database(self, *hosts: str) -> None:
         """Zero both meta pages of each server's database, and let systemd try to start it."""
@@ -94,11 +88,6 @@ class Cluster:
             self.lab.run(host, f"dd if=/dev/zero of={DATA}/member/snap/db bs=4096 count=2 conv=notrunc")
         for host in hosts:
             assert self.lab.run(host, "systemctl start k3s", check=False).returncode != 0
-
-    def remove_member(self, host: str, through: str) -> None:
-        """Remove a member. etcd refuses until the others have been connected for five seconds."""
-        body = {"ID": self.member_ids(through)[host]}
-        wait.until_passes(lambda: k3s.post(self.lab, through, "cluster/member/remove", body), "it is removed", 30)
 
     def wal_inode(self, host: str) -> str:
         return self.lab.run(host, f"stat -c %i {DATA}/member/wal/*.wal").stdout.strip()
@@ -110,9 +99,9 @@ class Cluster:
         assert not found[0].startswith(f"{DATA}/")
         self.lab.run(host, f"grep -qF {shlex.quote(self.writes[0].value)} {found[0]}")
 
-    def assert_complete(self, *hosts: str) -> None:
-        """Assert that exactly these hosts, or all, are members, accept writes and have every acknowledged key."""
-        hosts = hosts or tuple(host.short for host in self.lab.hosts)
+    def assert_complete(self) -> None:
+        """Assert that exactly the lab's hosts are members, accept writes and have every acknowledged key."""
+        hosts = [host.short for host in self.lab.hosts]
         k3s.wait_ready(self.lab, *hosts, within=30)
         self.write(hosts[-1], 1)
         for host in hosts:
@@ -165,7 +154,6 @@ class Operator:
         self.password = k3s.password(self.lab, "etcd-2")
         self.settings = self._read_settings()
         self.pasted: list[Block] = []
-        self.has_decided = False
 
     def _read_settings(self) -> dict[str, str]:
         """Return the unit of each host that has power, and its drop-ins that name a server."""
@@ -207,21 +195,17 @@ class Operator:
     def requorum(self, command: str) -> Output:
         return self.type(f"requorum {command} -i k3s.yaml")
 
-    def follow(self, decision: str = "") -> None:
+    def follow(self) -> None:
         """Paste each stage until `plan` has no more commands.
 
-        The operator accepts an offered command that matches the pattern `decision`, and no other. They also repeat
-        `plan` if it says that a server may still be starting.
+        The operator accepts no offered decision, but repeats `plan` if a server may still be starting.
         """
         done = self.requorum("plan")
         for _ in range(MOST_STAGES):
             if done.returncode == NEEDS_DECISION:
-                offered = re.search(rf"^ +(\S.* plan .*{decision}.*)$", done.stdout, re.MULTILINE) if decision else None
                 rerun = re.search(r"\[member-not-serving\](?s:.*)^rerun +(.*)$", done.stdout, re.MULTILINE)
-                next_line = offered or rerun
-                assert next_line, done.stdout
-                self.has_decided = self.has_decided or bool(offered)
-                done = self.type(next_line[1])
+                assert rerun, done.stdout
+                done = self.type(rerun[1])
                 continue
             assert done.returncode == 0, done.stdout
             blocks = read_blocks(done.stdout)
