@@ -587,7 +587,7 @@ SITUATIONS = (
             "failed to find member", "failed to find remote peer in cluster", "failed to find local node",
             "streaming request ignored (ID mismatch", "ignored streaming request; ID mismatch",
         ),
-        ended_by=(*_READY, *_PEER_SETTLED, "added member"), repeats=20,
+        ended_by=(*_MEMBERS_SETTLED, *_PEER_SETTLED), repeats=20,
     ),
     Situation(
         "peer-unreachable", "A peer is unreachable", ("prober detected unhealthy status", "health check for peer"),

@@ -185,6 +185,15 @@ def test_a_peer_that_has_restarted_is_no_failed_join() -> None:
     assert current_names(stopping, b"I | rafthttp: peer 205e4d66cb5bdf82 became active") == []
 
 
+def test_the_promotion_of_a_learner_ends_its_requests_for_a_former_member() -> None:
+    """Until it has loaded a large snapshot, a learner may address a peer by the ID that this had before the recovery."""
+    ignored = b"streaming request ignored (ID mismatch got a0532cbaa312a096 want 37c4316aac920fa7)\n" * 30
+    promoted = b"promote member 24606d7ff7bbdca8 in cluster 294f121998773452\n"
+    assert current_names(HEALTHY_START, ignored) == ["member-unknown"]
+    assert current_names(HEALTHY_START, ignored, promoted) == []
+    assert current_names(HEALTHY_START, ignored, promoted, ignored) == ["member-unknown"]
+
+
 @pytest.mark.parametrize(
     "log",
     [
