@@ -193,13 +193,13 @@ def test_api_servers_restart_before_a_large_database_is_compared(lab: Lab) -> No
 
 
 def test_faulty_clients_do_not_keep_etcd_down(lab: Lab, tmp_path: Path) -> None:
-    """An API server no longer starts, a flanneld lists an unknown endpoint, and the Ansible inventory is malformed."""
+    """The controllers of one master fail, a flanneld lists an unknown endpoint, and the Ansible inventory is malformed."""
     first, second, _ = lab.hosts
     inventories = Inventories(lab, tmp_path, "hosts", BY_RANGE)
     clients = Clients(lab)
     writes = written(lab, 20)
     lab.break_hosts(LOST, "destroyed")
-    drop_in = f"/etc/systemd/system/{masters.API}.d/test.conf"
+    drop_in = f"/etc/systemd/system/{masters.CONTROLLERS}.d/test.conf"
     put(lab, first.short, drop_in, "[Service]\nExecStartPre=/bin/false\n")
     lab.run(first, "systemctl daemon-reload")
     unknown_endpoint = "FLANNEL_ETCD_ENDPOINTS=https://vip.example.com:2379\n"
@@ -213,9 +213,9 @@ def test_faulty_clients_do_not_keep_etcd_down(lab: Lab, tmp_path: Path) -> None:
     assert_cluster_complete(lab, writes)
     assert inventories.ansible.read_bytes() == malformed
     assert lab.run(second, f"cat {flannel.CONF}").stdout == unknown_endpoint
-    # No other API server is restarted while the first is not verified.
+    # The other masters keep their controllers running while those of the first are not verified.
     for host in lab.hosts:
-        assert f"{host.short}: restart-master-api" in list_state_files(lab, [host])
+        assert f"{host.short}: restart-master-controllers" in list_state_files(lab, [host])
 
     lab.run(first, f"rm {drop_in} && systemctl daemon-reload")
     lab.run(second, f"cat /root/flanneld > {flannel.CONF}")

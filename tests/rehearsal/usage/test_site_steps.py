@@ -45,7 +45,9 @@ systemctl daemon-reload
 def follow_last_command(lab: Lab, screen: Done) -> Done:
     printed = re.findall(r"^(?:rerun)? +pytest (runbook/ .*)$", screen.output, re.MULTILINE)
     assert printed, screen.output
-    return finish(lab, [sys.executable, "-m", "pytest", *shlex.split(printed[-1])], PROJECT, environment(), None)
+    # The command repeats every option of the run, including the plugin with which the test has interrupted it.
+    arguments = shlex.split(printed[-1].replace(" -p saboteur", ""))
+    return finish(lab, [sys.executable, "-m", "pytest", *arguments], PROJECT, environment(), None)
 
 
 @pytest.mark.always
