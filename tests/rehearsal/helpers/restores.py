@@ -154,7 +154,7 @@ def assert_refused(done: Done, *problems: str, verdict: str) -> None:
     assert_outcome(done, exit=6, outcome="refused", verdict=verdict, problems=problems)
 
 
-def assert_succeeded(done: Done, *_unused: str) -> None:
+def assert_succeeded(done: Done) -> None:
     """Assert that a run reports a finished restore."""
     assert done.exit == 0, done.output
     assert "Traceback" not in done.output, done.output
