@@ -38,6 +38,7 @@ from tests.rehearsal.helpers.runbook_runs import (
     Done,
     assert_cluster_complete,
     assert_outcome,
+    declared_lost,
     not_undone,
     run,
 )
@@ -129,6 +130,35 @@ def test_healthy_cluster_is_only_read_and_a_failed_member_is_replaced(lab: Lab, 
     assert [process_ids(lab, program, healthy) for program in ("etcd", "kube-apiserver")] == serving
     assert writes.acknowledged
     assert_control_plane(lab, objects | as_objects(writes.acknowledged))
+
+
+def test_survivor_restarts_without_quorum_and_the_others_return_later(lab: Lab, tmp_path: Path) -> None:
+    """The survivor's kubelet has reached no API server, and the startup probe has killed its etcd."""
+    objects = create(lab, SURVIVOR, "before")
+    lab.power_off(*lab.hosts)
+    manifest = lab.record.upper(lab.host(SURVIVOR)) / MANIFEST.lstrip("/")
+    original = manifest.read_text(encoding="utf-8")
+    assert original.count("failureThreshold: 24") == 1
+    manifest.write_text(original.replace("failureThreshold: 24", "failureThreshold: 2"))  # 24 take four minutes
+    lab.boot(SURVIVOR)
+    lab.wait_peers_listen([SURVIVOR])
+    first = process_ids(lab, "etcd", [SURVIVOR])
+    wait.until(lambda: process_ids(lab, "etcd", [SURVIVOR]) != first, "the startup probe kills etcd", 120, 1)
+
+    done = run(lab, inventory=declared_lost(lab, LOST, tmp_path / "lost.yaml"))
+    assert_recovered(done, "lost")
+    assert "stop_failing_survivor" in done.passed_steps
+    assert_control_plane(lab, objects, hosts=[SURVIVOR])
+    objects |= create(lab, SURVIVOR, "meanwhile")
+
+    lab.boot(*LOST)
+    for host in LOST:
+        removed = "grep -rqs 'permanently removed' /var/log/pods/*etcd*"
+        wait.until(lambda h=host, c=removed: lab.run(h, c, check=False).returncode == 0, "old etcd exits", 180, 1)
+        assert not lab.healthy(host)
+    assert resume_watch(lab, lab.host(SURVIVOR), MARGIN // 2) == RELIST
+    assert_recovered(run(lab), "unfinished")
+    assert_control_plane(lab, objects)
 
 
 def test_a_killed_recovery_is_aborted_and_another_is_resumed_after_a_reboot(lab: Lab, tmp_path: Path) -> None:

@@ -48,8 +48,14 @@ def test_the_printed_role_is_enough_to_salvage_a_member_with_its_users_and_lease
 
 
 def test_emptied_pods_have_bootstrapped_a_cluster(deploy, tmp_path):
-    etcd = deploy()
+    """Scaling down would delete the claims, so the rebuild has to retain them first."""
+
+    def delete_claims(manifest):
+        manifest.spec["persistentVolumeClaimRetentionPolicy"] = {"whenScaled": "Delete", "whenDeleted": "Retain"}
+
+    etcd = deploy(edit=delete_claims)
     user = User(etcd, tmp_path)
+    volumes = [etcd.volume(member) for member in etcd.members]
     etcd.stop(0)
     faults.empty_volume(etcd, 1, 2)
     wait.until(lambda: etcd.is_serving(1) and etcd.is_serving(2), "the empty cluster serves", within=180, every=1)
@@ -63,6 +69,7 @@ def test_emptied_pods_have_bootstrapped_a_cluster(deploy, tmp_path):
     assert "/app/other" in user.python(*user.advised("python -m requorum get")[2:], "--keys-only")
     user.python("requorum", "verify", str(user.done.folder))
     user.assert_recovered()
+    assert [etcd.volume(member) for member in etcd.members] == volumes
 
 
 def start_fake_patroni(user: User) -> str:
