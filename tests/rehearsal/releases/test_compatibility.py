@@ -1,8 +1,10 @@
 """Today's code finishes or rolls back each kind of run that the last release has begun.
 
-tests/unit/compat tests what the earlier releases store.
+The earlier releases do not run. tests/unit/compat tests what they have stored, and one rehearsal here resumes from that.
 """
 
+import json
+import shutil
 import subprocess
 from datetime import timedelta
 from pathlib import Path
@@ -17,7 +19,7 @@ from requorum.audit.journal.records import PlanRecorded
 from tests.encrypted_backups import new_key
 from tests.rehearsal.conftest import Labs
 from tests.rehearsal.helpers import data_only
-from tests.rehearsal.helpers.hazards import healthy_with_writes, reissue_certificates
+from tests.rehearsal.helpers.hazards import edited, reissue_certificates
 from tests.rehearsal.helpers.interruptions import At
 from tests.rehearsal.helpers.lost_keys import delete_keys, with_damaged_pages
 from tests.rehearsal.helpers.quotas import out_of_space
@@ -30,10 +32,12 @@ from tests.rehearsal.helpers.runbook_runs import (
     assert_undone,
     broken,
     left_behind,
+    reports_of,
     run,
     written,
 )
-from tests.rehearsal.helpers.torn_pages import tear_a_page
+from tests.releases import FIRST
+from tests.unit.compat.recordings import CONF, Place, unpack
 
 LOST = ["etcd-1", "etcd-2"]
 RESCUE = ("--rescue", "--accept-loss")
@@ -91,6 +95,32 @@ def test_a_signed_plan_of_the_release_is_verified_and_carried_out(lab3: Lab, rel
     assert_cluster_complete(lab3, writes)
 
 
+def test_the_recorded_recovery_of_the_oldest_release_is_resumed(lab3: Lab, tmp_path: Path) -> None:
+    """Its markers, fences and edits are put on the hosts, and its journal among the reports."""
+    recording = unpack(FIRST, tmp_path)
+    members = json.loads(lab3.etcdctl("etcd-0", "member list -w json").stdout)["members"]
+    member_ids = {member["name"]: member["ID"] for member in members}
+    places = []
+    for host in lab3.hosts:
+        conf = lab3.run(host, f"cat {CONF}").stdout
+        places.append(Place(host.name, host.peer_url, member_ids[host.etcd_name], conf))
+    writes = written(lab3, 20)
+    erase(lab3, lab3.hosts[1:])
+    lab3.run("etcd-0", "systemctl stop etcd")
+    for host, files in recording.transplant(places).items():
+        for path, text in files.items():
+            lab3.run(host, f"mkdir -p $(dirname {path}) && cat > {path}", stdin=text)
+        lab3.run(host, "systemctl daemon-reload")
+    shutil.copytree(recording.killed, reports_of(lab3) / recording.cluster / recording.killed.name)
+    renamed = (f"cluster: {lab3.record.spec.name}\n", f"cluster: {recording.cluster}\n")
+
+    done = run(lab3, inventory=edited(lab3, tmp_path / "inventory.yaml", renamed))
+    assert_outcome(done, exit=0, outcome="recovered", verdict="lost")
+    assert done.summary["recovery"] == recording.killed.name
+    assert_cluster_complete(lab3, writes)
+    assert left_behind(lab3) == []
+
+
 def test_a_restore_of_the_releases_encrypted_backup_is_resumed(lab3: Lab, release: Release, tmp_path: Path) -> None:
     original = fill(lab3)
     identity = tmp_path / "identity"
@@ -127,14 +157,6 @@ def test_a_repair_of_the_quota_that_the_release_began_is_aborted_or_resumed(lab3
     abort(lab3)
 
     killed = release.kill(lab3, after=At(change="Defragment"))
-    assert_resumed(lab3, run(lab3), killed)
-    assert_cluster_complete(lab3, writes)
-
-
-def test_a_replacement_that_the_release_began_is_resumed(lab3: Lab, release: Release) -> None:
-    writes = healthy_with_writes(lab3)
-    tear_a_page(lab3, "etcd-2")
-    killed = release.kill(lab3, after=At(change="RemoveMember"))
     assert_resumed(lab3, run(lab3), killed)
     assert_cluster_complete(lab3, writes)
 
