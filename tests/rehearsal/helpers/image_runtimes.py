@@ -2,6 +2,7 @@
 
 from collections.abc import Callable
 from contextlib import closing
+from functools import partial
 
 from lab import Lab, masters, wait
 from lab.parallel import in_parallel
@@ -84,9 +85,16 @@ def assert_saved_by_oc(lab: Lab, done: Done) -> None:
     assert leftovers == [""] * len(lab.hosts)
 
 
-def remove_exited_containers(lab: Lab, hosts: list[str]) -> None:
-    """Remove exited containers and their logs, as the kubelet does after a minute."""
-    forget = "docker ps -aq --filter status=exited | xargs -r docker rm > /dev/null; docker ps -a --format '{{.Names}}'"
-    for one in hosts:  # The pause container may stay: the node service stops no pod until it has reached an API server.
-        gone = lambda host=one: "k8s_etcd_" not in lab.run(host, forget).stdout  # noqa: E731
-        wait.until(gone, f"{one} has removed etcd's container", 30)
+def remove_etcd_containers(lab: Lab, hosts: list[str]) -> None:
+    """Remove the containers and logs of a stopped pod, as the kubelet does after a minute.
+
+    The node service finishes a start that it began before the manifest was moved, and stops no pod until it has reached
+    an API server. Such a container is killed. The pause container may stay.
+    """
+    names = "docker ps -a --format '{{.Names}}' | grep ^k8s_etcd_"
+
+    def are_removed(host: str) -> bool:
+        return lab.run(host, f"{names} | xargs -r docker rm -f > /dev/null; {names}", check=False).stdout == ""
+
+    for host in hosts:
+        wait.until(partial(are_removed, host), f"{host} has removed etcd's container", 30)

@@ -9,7 +9,7 @@ from tests.rehearsal.helpers.image_runtimes import (
     files,
     given,
     lost_hosts,
-    remove_exited_containers,
+    remove_etcd_containers,
     survivor_of,
 )
 from tests.rehearsal.helpers.interruptions import At, kill
@@ -35,9 +35,10 @@ def test_all_manifests_were_moved_out_beforehand(lab: Lab) -> None:
     """
     before = files(lab)
     writes = broken(lab, lost_hosts(lab), "destroyed")
-    for host in (*lost_hosts(lab), survivor_of(lab)):  # without the survivor, emptied hosts would bootstrap a cluster
+    for host in (*lost_hosts(lab), survivor_of(lab)):  # Without the survivor, emptied hosts would bootstrap a cluster.
         lab.run(host, lab.runtime.stop, timeout=120)
-    remove_exited_containers(lab, [host.short for host in lab.hosts])
+        remove_etcd_containers(lab, [host])
+    remove_etcd_containers(lab, lost_hosts(lab))  # One of them may have started late.
     assert_outcome(run(lab, "--plan"), exit=0, outcome="plan", verdict="lost")
     assert_outcome(run(lab), exit=1, outcome="failed", verdict="lost", problems=["version-found-late"])
     assert_recovered(lab, run(lab), writes, before, verdict="lost")
@@ -77,5 +78,5 @@ def test_resume_on_masters_that_have_rebooted(lab: Lab) -> None:
     kill(lab, after=At(step="remove_survivor_probe", change="EditManifest"))
     fenced = lost_hosts(lab)[0]
     lab.reboot(fenced)
-    remove_exited_containers(lab, [fenced])
+    remove_etcd_containers(lab, [fenced])
     assert_recovered(lab, run(lab), writes, before, verdict="lost")
