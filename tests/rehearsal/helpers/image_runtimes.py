@@ -1,12 +1,10 @@
 """Break and judge a cluster that runs in containers or in static pods."""
 
-from collections.abc import Callable
 from contextlib import closing
 from functools import partial
 
-from lab import Lab, masters, wait
+from lab import Lab, wait
 from lab.parallel import in_parallel
-from lab.spec import ON_MASTERS
 from lab.writer import Write
 from tests.rehearsal.helpers.openshift_masters import assert_masters_serve
 from tests.rehearsal.helpers.runbook_runs import (
@@ -18,9 +16,6 @@ from tests.rehearsal.helpers.runbook_runs import (
     left_behind,
 )
 
-Labs = Callable[..., Lab]
-
-RUNTIMES = ("container", "static-pod")
 FILES = """
 for place in /etc/etcd /etc/origin/node /etc/origin/master /etc/systemd/system /var/lib/requorum; do
   [ ! -e $place ] || find $place ! -type d -printf '%p %m %u:%g %l ' -exec sh -c 'sha256sum < "$1"' - {} \\;
@@ -31,20 +26,6 @@ ls -A /etc/origin/node 2> /dev/null || true
 
 NOT_BY_OC = "cat /backup/*/saved-on-the-host.txt; find /var/lib/etcd -name 'requorum-snapshot.db*'"
 """Prints the note of a snapshot that was not saved by `oc exec`, and any partial snapshot in the pod's data."""
-
-FORCE_FLAG_CHANGE = {"container": 8, "static-pod": 3}
-"""The number of the change in step 42 that writes the force flag to etcd.conf. The next change starts etcd.
-
-With a bump, a static pod's two changes install the forced copy instead.
-"""
-
-
-def given(labs: Labs, topology: str, release: str = "bookworm", members: int = 3) -> Lab:
-    # The images always enable v2. Enable it in the other topologies too, so that all run the same steps.
-    lab = labs(topology=topology, release=release, members=members, v2=topology not in RUNTIMES)
-    if topology in ON_MASTERS:
-        masters.wait_ready(lab)
-    return lab
 
 
 def lost_hosts(lab: Lab) -> list[str]:
@@ -74,7 +55,6 @@ def assert_recovered(lab: Lab, done: Done, writes: list[Write], before: dict[str
     assert {line.split()[0] for line in changed} - {"/etc/etcd/etcd.conf"} == record
     if lab.record.spec.topology == "static-pod":
         assert_saved_by_oc(lab, done)
-    if lab.record.spec.topology in ON_MASTERS:
         assert_masters_serve(lab, list(lab.hosts), [], "after")
 
 

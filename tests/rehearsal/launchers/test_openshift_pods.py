@@ -2,24 +2,33 @@
 
 import pytest
 
-from lab import Lab, pods, wait
+from lab import Lab, masters, pods, wait
+from lab.spec import Host
 from tests.rehearsal.conftest import Labs
 from tests.rehearsal.helpers.image_runtimes import (
     assert_recovered,
     files,
-    given,
     lost_hosts,
     remove_etcd_containers,
     survivor_of,
 )
 from tests.rehearsal.helpers.interruptions import At, kill
 from tests.rehearsal.helpers.runbook_runs import assert_outcome, broken, run
-from tests.rehearsal.helpers.static_pods import set_times
 
 
 @pytest.fixture
 def lab(labs: Labs) -> Lab:
-    return given(labs, "static-pod")
+    lab = labs(topology="static-pod")
+    masters.wait_ready(lab)
+    return lab
+
+
+def set_times(lab: Lab, *hosts: Host, **seconds: float) -> None:
+    """Shorten the node service's timings and restart it. The restart leaves containers running."""
+    text = str(pods.timing(**seconds).content)
+    for host in hosts:
+        lab.run(host, f"mkdir -p $(dirname /{pods.TIMING}) && cat > /{pods.TIMING}", stdin=text)
+        lab.run(host, f"systemctl restart {pods.UNIT}")
 
 
 def with_parked_manifest(lines: set[str]) -> set[str]:
@@ -75,6 +84,7 @@ def test_resume_on_masters_that_have_rebooted(lab: Lab) -> None:
     """
     before = files(lab)
     writes = broken(lab, lost_hosts(lab), "destroyed", reboot_survivor=True)
+    set_times(lab, *lab.hosts, backoff_first=1, backoff_most=10)  # The real back-off lasts minutes.
     kill(lab, after=At(step="remove_survivor_probe", change="EditManifest"))
     fenced = lost_hosts(lab)[0]
     lab.reboot(fenced)
