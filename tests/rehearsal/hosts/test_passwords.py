@@ -75,8 +75,8 @@ def test_recovery_with_a_login_password_and_a_sudo_password(lab3: Lab, tmp_path:
     for variables, code in [
         ({}, "no-host-reachable"),
         ({SSH: WRONG}, "no-host-reachable"),
-        ({SSH: PASSWORD}, "host-login-failed"),
-        ({SSH: PASSWORD, SUDO: WRONG}, "host-login-failed"),
+        ({SSH: PASSWORD}, "host-unreachable"),
+        ({SSH: PASSWORD, SUDO: WRONG}, "host-unreachable"),
     ]:
         done = run(lab3, inventory=inventory, beside=variables)
         assert_outcome(done, exit=6, outcome="refused", verdict="unproven", problems=[code])
