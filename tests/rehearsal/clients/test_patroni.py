@@ -131,11 +131,12 @@ def test_removal_with_authentication_and_an_abort(lab3: Lab, tmp_path: Path, mon
         for name, value in values.items():
             lab3.etcdctl("etcd-0", "put", f"{prefix}/{name}", value)
     lab3.etcdctl("etcd-0", "put", "/db/other/leader", "a")
+    lab3.lead("etcd-1")  # If the survivor were the last leader, no key could be outdated.
     enable_auth(lab3)
     for name, value in EXPORTED.items():
         monkeypatch.setenv(name, value)
     inventory = with_auth(lab3, tmp_path, BY_PASSWORD)
-    stop(lab3, lab3.hosts)
+    stop(lab3, ["etcd-0"])
     empty(lab3, LOST)
     before = lab3.checksums()
     kill(lab3, "--accept-failover", after=At("remove_patroni_keys", "RemoveKeys"), inventory=inventory)

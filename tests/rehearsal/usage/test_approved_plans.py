@@ -61,7 +61,7 @@ def test_refusal_then_a_recovery_that_is_killed_and_resumed(lab3: Lab, tmp_path:
     assert left_behind(lab) == []
 
     plan = approve(lab, tmp_path / "plan.json")
-    kill(lab, plan, before=At("join"))
+    kill(lab, plan, before=At("join", "AddMember"))
     # Another operator has none of the journals. The hosts' markers name the plan that is in force.
     elsewhere = tmp_path / "elsewhere"
     assert_not_covered(run(lab, outdated, reports=elsewhere, beside=OTHER_OPERATOR), "unfinished")

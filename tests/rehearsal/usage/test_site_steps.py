@@ -101,6 +101,7 @@ def test_checks_import_the_example_and_log_in_to_its_group(
     """The lab's master stands for a host of the shop, which the inventory lists in no other section."""
     lab = labs(masters=1)
     write_examples(tmp_path)
+    (tmp_path / "site/checks/test_time.py").unlink()  # The lab's hosts have no time service.
     settings = yaml.safe_load(lab.inventory_path.read_text())
     settings["groups"] = {"shop": settings.pop("masters")["hosts"]}
     settings["steps"] = ["site"]
