@@ -45,9 +45,9 @@ def test_all_manifests_were_moved_out_beforehand(lab: Lab) -> None:
     before = files(lab)
     writes = broken(lab, lost_hosts(lab), "destroyed")
     for host in (*lost_hosts(lab), survivor_of(lab)):  # Without the survivor, emptied hosts would bootstrap a cluster.
-        lab.run(host, lab.runtime.stop, timeout=120)
+        lab.run(host, f"mkdir -p /{pods.STOPPED} && mv /{pods.FOLDER}/etcd.yaml /{pods.STOPPED}/")
         remove_etcd_containers(lab, [host])
-    remove_etcd_containers(lab, lost_hosts(lab))  # One of them may have started late.
+    remove_etcd_containers(lab, [host.short for host in lab.hosts])  # A container may have started late.
     assert_outcome(run(lab, "--plan"), exit=0, outcome="plan", verdict="lost")
     assert_outcome(run(lab), exit=1, outcome="failed", verdict="lost", problems=["version-found-late"])
     assert_recovered(lab, run(lab), writes, before, verdict="lost")
