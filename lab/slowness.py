@@ -56,11 +56,6 @@ def move_to_shared_storage(lab: Lab, host: str | Host, directory: str) -> None:
     source.chmod(before.st_mode)
 
 
-def release_shared_storage(lab: Lab, host: str | Host, directory: str) -> None:
-    """Detach that device again, with the files on it. It disappears once nothing uses it."""
-    lab.run(host, f"umount --lazy {shlex.quote(directory)} {_STORAGE} && rm -r {_STORAGE} {_STORAGE}.*")
-
-
 @contextmanager
 def stalling(lab: Lab, hosts: Iterable[str | Host], seconds: float) -> Iterator[None]:
     """Freeze the hosts' shared storage for this long, again and again. A sync on it then really waits."""
