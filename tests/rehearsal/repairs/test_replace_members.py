@@ -17,7 +17,8 @@ from tests.rehearsal.helpers.runbook_runs import (
     run,
     written,
 )
-from tests.rehearsal.helpers.torn_pages import DB
+
+DB = "/var/lib/etcd/member/snap/db"
 
 
 def assert_replaced(lab: Lab, done: Done, verdict: str) -> None:
