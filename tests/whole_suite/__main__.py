@@ -5,7 +5,7 @@ import sys
 import pytest
 
 from tests.whole_suite import ledger
-from tests.whole_suite.summary import read_shipped_steps, summarize
+lazy from tests.whole_suite.summary import read_shipped_steps, summarize
 
 
 class Collector:
