@@ -14,6 +14,7 @@ from tests.rehearsal.helpers.ansible_inventories import Inventories
 from tests.rehearsal.helpers.approvals import approve
 from tests.rehearsal.helpers.hazards import write_conf
 from tests.rehearsal.helpers.interruptions import At, kill
+from tests.rehearsal.helpers.journals import step_name
 from tests.rehearsal.helpers.killed_runs import entries
 from tests.rehearsal.helpers.planted_secrets import etcd_group, plant
 from tests.rehearsal.helpers.runbook_runs import (
@@ -68,7 +69,9 @@ def test_refusal_then_a_recovery_that_is_killed_and_resumed(lab3: Lab, tmp_path:
     done = run(lab, plan, "-n2", reports=elsewhere, beside=OTHER_OPERATOR)
     assert_outcome(done, exit=0, outcome="recovered", verdict="unfinished")
     assert read_plan_record(done).result == "resumed"
-    assert comparison_of(done.journal).deviations == []
+    # It adds only backups: of the cluster that now has quorum, and for the control node that has none yet.
+    deviating_steps = {step_name(row.step) for row in comparison_of(done.journal).deviations}
+    assert deviating_steps == {"save_snapshot", "back_up_configuration"}
     assert_cluster_complete(lab, writes)
 
     # The plan does not cover the next outage, although that looks the same.
