@@ -246,7 +246,9 @@ class Remote:
         except (SessionLostError, SessionRefusedError) as error:
             raise not_started(self.name, str(error), "Run the same command again.") from None
         line, has_line, _rest = as_text(stdout.data).partition("\n")
-        errors = as_text(err.noise.replace(wire.sudo_prompt(mark), b"") + stderr.data)
+        # What precedes the mark comes from a profile or from sudo, and matters only if the script has failed.
+        noise = b"" if has_line else err.noise.replace(wire.sudo_prompt(mark), b"")
+        errors = as_text(noise + stderr.data)
         self._report(harmless(script), 0 if has_line else None, time.monotonic() - began, has_line and line, errors)
         if not has_line:
             reason = errors.strip()

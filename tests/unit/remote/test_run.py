@@ -159,6 +159,14 @@ def test_banner_and_profile_output_is_discarded(start_sshd: Start, connect_to: C
     assert remote.batch({"a": "echo out"})["a"].stdout == "out\n"
 
 
+def test_profile_output_is_not_recorded_with_a_held_command(
+    start_sshd: Start, connect_to: Connect, reported: list[CommandEnded]
+) -> None:
+    server = start_sshd(force="echo noise >&2; sleep 0.1")  # The noise arrives before the script's first line.
+    assert connect_to(server.host()).hold("echo held; exec cat") == "held"
+    assert reported[-1].stderr == ""
+
+
 def test_deadline_stops_the_command_and_its_children_on_the_host(remote: Remote, reported: list[CommandEnded]) -> None:
     began = time.monotonic()
     with pytest.raises(DeadlineError, match="within 1 s") as caught:
