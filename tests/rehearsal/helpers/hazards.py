@@ -85,15 +85,6 @@ def assert_says_where_and_what_next(lab: Lab, done: Done, *, of_all: bool = Fals
         assert of_all or any(host.name in reason for host in lab.machines), f"no host is named:\n{reason}"
 
 
-def assert_preconditions_pass(lab: Lab, problems: Iterable[str] = (), *, inventory: Path | None = None) -> Done:
-    """Assert that `--preconditions` reports lost quorum, passes, records these problem codes and changes nothing."""
-    before = lab.checksums()
-    done = run(lab, "--preconditions", inventory=inventory)
-    assert checksums.changes(before, lab.checksums()) == []
-    assert_outcome(done, exit=0, outcome="preconditions", verdict="lost", problems=problems)
-    return done
-
-
 def recovers(lab: Lab, writes: Iterable[Write], problems: Iterable[str] = (), *, inventory: Path | None = None) -> Done:
     """Assert that a run recovers from lost quorum, with every member back and no write lost."""
     done = run(lab, inventory=inventory)
@@ -139,19 +130,6 @@ def restarts(lab: Lab, writes: Iterable[Write], problems: Iterable[str] = (), *,
     return done
 
 
-def follows(lab: Lab, refusal: Done, verdict: str, writes: Iterable[Write], problems: Iterable[str] = ()) -> Done:
-    """Run the command that a refusal ends with, and assert that every member is back with these writes."""
-    printed = re.findall(r"^ +pytest (runbook/ .+)", refusal.output, re.MULTILINE)
-    assert printed, refusal.output
-    paths = dict(re.findall(r"--(inventory|reports) (\S+)", printed[-1]))
-    words = shlex.split(re.sub(r"--(inventory|reports) \S+", "", printed[-1]))
-    done = run(lab, *words, inventory=Path(paths["inventory"]))
-    assert_outcome(done, exit=0, outcome="recovered", verdict=verdict, problems=problems)
-    assert_cluster_complete(lab, writes)
-    assert left_behind(lab) == []
-    return done
-
-
 def plans_start(lab: Lab, problems: Iterable[str] = (), *, inventory: Path | None = None) -> Done:
     """Assert that the plan starts stopped members and forces nothing."""
     done = run(lab, "--plan", inventory=inventory)
@@ -167,14 +145,6 @@ def healthy(lab: Lab, problems: Iterable[str] = (), *, inventory: Path | None = 
     assert checksums.changes(before, lab.checksums()) == []
     assert_outcome(done, exit=0, outcome="healthy", verdict="healthy", problems=problems)
     return done
-
-
-def command_after(done: Done, *phrases: str) -> str:
-    """Return the command on the line after the last phrase. The phrases must appear in this order, and may be wrapped."""
-    prose = ".*?".join(r"\s+".join(map(re.escape, phrase.split())) for phrase in phrases)
-    found = re.search(rf"{prose}\n +([^\n]+)", done.output, re.DOTALL)
-    assert found, f"expected a command after {phrases} in:\n{done.output}"
-    return found[1]
 
 
 def assert_never_forced(done: Done) -> None:
@@ -319,26 +289,14 @@ def firewall(lab: Lab, host: str, verdict: str = "drop", *, port: int = 2380, bo
     _filter(lab, host, chains)
 
 
-def partition(lab: Lab, hosts: Iterable[str], others: Iterable[str]) -> None:
-    """Drop all packets from `others` on these hosts. The others may still be powered off."""
-    addresses = ", ".join(lab.host(one).address for one in others)
-    for host in hosts:
-        _filter(lab, host, [f"chain in {{ type filter hook input priority 0; ip saddr {{ {addresses} }} drop; }}"])
-
-
 def remove_firewall(lab: Lab, host: str) -> None:
-    """Remove the rules that `firewall` or `partition` has added."""
+    """Remove the rules that `firewall` has added."""
     shell.run(["ip", "netns", "exec", network.namespace(lab.record, lab.host(host)), "nft", "delete table inet hazard"])
 
 
 def _filter(lab: Lab, host: str, chains: Iterable[str]) -> None:
     table = f"table inet hazard {{ {'; '.join(chains)}; }}"
     shell.run(["ip", "netns", "exec", network.namespace(lab.record, lab.host(host)), "nft", table])
-
-
-def remove_ca_key(lab: Lab) -> None:
-    """Keep Requorum from replacing certificates."""
-    lab.run(lab.hosts[0], "rm /etc/etcd/ca/ca.key")
 
 
 def reissue_certificates(
@@ -391,12 +349,6 @@ def change_a_value(lab: Lab, host: str) -> None:
     lab.run(host, f"sed -i 's/value 7 /value 8 /g' {lab.record.spec.data_dir}/member/snap/db")
     start(lab, [host])
     lab.wait_healthy()
-
-
-def replaces_other_data(lab: Lab, host: str, writes: Iterable[Write]) -> None:
-    """Assert that a run replaces this host's healthy member because one of its values differs."""
-    assert_outcome(run(lab), exit=0, outcome="recovered", verdict="degraded")
-    assert_cluster_complete(lab, writes)
 
 
 def remove_member(lab: Lab, host: str) -> None:
