@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from requorum.audit.journal.file import Entry, Journal, JournalError
-from requorum.audit.journal.records import ChangeEnded, Planned, Run, StepBegan
+from requorum.audit.journal.records import ChangeEnded, Planned, Run, StepBegan, StepEnded
 lazy from tests.rehearsal.helpers.journals import step_name
 
 REPORTS = pytest.StashKey[list[Path]]()
@@ -47,19 +47,25 @@ def _is_real_run(entries: list[Entry], since: datetime) -> bool:
         return False
     if datetime.fromisoformat(entries[0].at) < since:
         return False
-    return entries[0].record.mode not in ("plan", "preconditions")
+    return entries[0].record.mode != "plan"
 
 
 def _find_entered_steps(entries: list[Entry]) -> set[str]:
     number_of_step = {}
     entered = set()
+    # A run of the preconditions stops a step at its action, so only the steps that it completes count.
+    skips_actions = False
     for entry in entries:
         match entry.record:
+            case Run(mode="preconditions"):
+                skips_actions = True
             case Planned(steps=steps):
                 number_of_step |= {step.step: step.number for step in steps}
-            case StepBegan(step=step) if step in number_of_step:
-                entered.add(label_step(number_of_step[step], step_name(step)))
-    return entered
+            case StepBegan(step=step) if not skips_actions:
+                entered.add(step)
+            case StepEnded(step=step, outcome="passed"):
+                entered.add(step)
+    return {label_step(number, step_name(step)) for step, number in number_of_step.items() if step in entered}
 
 
 def _find_changing_steps(entries: list[Entry]) -> list[str]:
