@@ -5,7 +5,7 @@ from dataclasses import replace
 
 import pytest
 
-from requorum.statefulset.access.manifests import member_pod, own_pod, scheduled_reader
+from requorum.statefulset.access.manifests import member_pod, own_pod, parked_pod, scheduled_reader
 from tests.unit.statefulset.builders import (
     TARGET,
     serving,
@@ -97,6 +97,19 @@ def test_a_members_pod_has_what_the_controller_would_give_it(chart):
     assert manifest["spec"]["subdomain"] == "peers"
     assert manifest["spec"]["containers"] == chart.pod_spec["containers"]
     assert {"claimName": "data-etcd-1"} in claims_of(manifest)
+
+
+def test_the_pod_that_binds_a_new_claim_is_placed_like_the_member_but_runs_no_etcd(chart):
+    """Otherwise every new claim could be bound on one node."""
+    spread = [
+        {"maxSkew": 1, "topologyKey": "kubernetes.io/hostname", "labelSelector": {"matchLabels": {"app": "etcd"}}}
+    ]
+    chart.spec["template"]["spec"]["topologySpreadConstraints"] = spread
+    parked = parked_pod(chart, "etcd-1")
+    assert parked["metadata"]["labels"]["app"] == "etcd"
+    assert parked["spec"]["topologySpreadConstraints"] == spread
+    assert parked["spec"]["affinity"] == chart.pod_spec["affinity"]
+    assert parked["spec"]["containers"][0]["image"] != chart.container["image"]
 
 
 def test_the_template_is_left_unchanged(chart):

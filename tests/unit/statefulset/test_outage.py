@@ -43,6 +43,14 @@ def test_intact_members_are_only_started(size):
     assert work_of(diagnosis) == Work(start=tuple(cluster.replicas), kept=tuple(cluster.replicas))
 
 
+def test_a_first_pod_that_waits_for_the_later_ones_causes_no_rebuild():
+    """With `OrderedReady`, the controller creates no further pod until the first is ready, which takes a quorum."""
+    ordered = workload(spec={"podManagementPolicy": "OrderedReady"})
+    diagnosis = diagnose(survey(leaderless(0, ordered), absent(1, ordered), absent(2, ordered), of=ordered))
+    assert diagnosis.verdict is Verdict.RESTARTABLE
+    assert work_of(diagnosis) == Work(start=("etcd-1", "etcd-2"), kept=PODS)
+
+
 def test_an_intact_majority_starts_without_the_emptied_member():
     work = work_of(diagnose(STOPPED, {0: EMPTY}))
     assert work.rebuild is None

@@ -1,5 +1,6 @@
 """The survey of a client-only host: one batch, and what happens if its output is incomplete."""
 
+import hashlib
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
@@ -56,6 +57,16 @@ def test_unreadable_master_is_an_error(output: Output, message: str) -> None:
     with pytest.raises(UnexpectedOutputError) as error:
         surveyed(M0, FakeRemote(master=output))
     assert message in f"{error.value.found} {error.value.advice}"
+
+
+def test_malformed_master_config_is_an_error_that_names_the_host_and_the_line() -> None:
+    config = "etcdClientInfo:\n  urls: [\n"
+    parts = {"notes": "", "sum": f"{hashlib.sha256(config.encode()).hexdigest()}  -", "config": config, "found": ""}
+    printed = "\n".join(f"--- requorum: {name} ---\n{text}" for name, text in parts.items())
+    with pytest.raises(UnexpectedOutputError) as error:
+        surveyed(M0, FakeRemote(master=Output(0, printed, "")))
+    assert error.value.host == M0
+    assert "master-config.yaml, line 3" in error.value.found
 
 
 @pytest.mark.parametrize("late", [Output(124, "", ""), Output(0, "", "", True)])

@@ -96,6 +96,14 @@ def test_host_that_stays_fenced_stays_stopped(tmp_path: Path) -> None:
     assert any("load balancer" in task and name(2) in task for task in PLATFORM.manual_tasks(plan.run))
 
 
+def test_abort_starts_the_control_plane_of_external_masters_again(tmp_path: Path) -> None:
+    plan = Plan(tmp_path, THREE.values(), masters(state(*ALL).stopped(COMPONENTS)))
+    plane = plan.plane
+    assert plane.to_resume_on_abort == plane.still_parked(plane.hosts) == [M0, M1]
+    plan.apply(plane.roll_back(plane.to_resume_on_abort))
+    assert plane.still_parked(plane.hosts) == []
+
+
 def test_process_that_outlived_a_killed_stop_is_ended_before_the_start(tmp_path: Path) -> None:
     plan = Plan(tmp_path, THREE.values(), masters(replace(state(*ALL).stopped(COMPONENTS), running=(API,))))
     assert plan.apply(plan.plane.start([M0])) == ["StopComponents", "RestoreManifests", "StartComponents"]

@@ -193,6 +193,12 @@ def test_cluster_without_an_election_keeps_keys_or_needs_a_decision(cluster, sta
     assert bool(list_tasks([chosen], Decisions())) is ("config" in kept)
 
 
+def test_an_accepted_failover_leaves_the_task_to_restore_patronis_settings() -> None:
+    """A paused cluster elects no leader, so no node may write the removed settings again."""
+    [task] = list_tasks([CLUSTER], Decisions(accept_failover=True))
+    assert "patroni.dynamic.json" in task
+
+
 def test_timelines_of_replicas_count_only_once_etcd_is_stopped() -> None:
     states = {
         "a": NodeState(timeline=2, position=90),

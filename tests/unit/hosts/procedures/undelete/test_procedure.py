@@ -269,3 +269,13 @@ def test_an_encrypted_secret_that_changes_during_the_watch(shop, monkeypatch, ve
     write_of(undelete).outcomes[old.key] = WRITTEN
     assert [one.code for one in undelete.check_written()] == ["undelete-deleted-again"] * (outcome == DELETED)
     assert write_of(undelete).outcomes[old.key] == outcome
+
+
+def test_a_namespace_that_is_still_terminating_is_refused(examine: Examine, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Its controller would delete every object that comes back."""
+    namespace = b"/registry/namespaces/shop"
+    monkeypatch.setitem(KEYS, 7, [Pair(namespace, stored()), Pair(b"/registry/secrets/shop/login", stored())])
+    monkeypatch.setitem(KEYS, 0, [Pair(namespace, stored(is_ending=True))])
+    run = examine(HEALTHY, namespaces=("shop",))
+    assert codes(run) == ["namespace-terminating"]
+    assert not run.acts
