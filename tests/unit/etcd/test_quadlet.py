@@ -155,3 +155,10 @@ def test_secrets_are_not_recorded() -> None:
     shown = redact_file(QUADLET, text)
     assert "hunter2" not in shown
     assert "Exec=etcd --name=m1" in shown
+
+
+def test_a_manual_force_is_removed_from_the_quadlet_file() -> None:
+    forced = quadlet(f"{ENVIRONMENT}Environment=ETCD_FORCE_NEW_CLUSTER=true\n")
+    assert unforced_files(forced) == {
+        QUADLET: forced.texts[QUADLET].replace("Environment=ETCD_FORCE_NEW_CLUSTER=true\n", "")
+    }

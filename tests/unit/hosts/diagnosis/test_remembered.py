@@ -22,6 +22,7 @@ from tests.unit.builders import (
     survey,
     unreachable,
 )
+from tests.unit.hosts.procedures.restore.restores import ALL, marker_of
 
 ACCEPTED = Decisions(survivor=name(0), accept_loss=True)
 BEFORE = (stopped(0), stopped(1), emptied(2))
@@ -89,3 +90,18 @@ def test_a_skipped_site_step_stays_skipped(work):
     marker = replace(recovery_marker(), decided=decided)
     hosts = survey(replace(BEFORE[0], marker=marker), *BEFORE[1:])
     assert recall_decisions(inventory(), hosts, [marker], **work).decisions == skipping
+
+
+@pytest.mark.parametrize(
+    ("second", "applies"),
+    [
+        pytest.param(stopped(1), True, id="nothing has changed"),
+        pytest.param(stopped(1, data(1, last=(2, 101))), False, id="the old cluster has taken a write"),
+        pytest.param(stopped(1, data(7, cluster=ALL.cluster_id, last=(2, 101))), True, id="it has the restored data"),
+    ],
+)
+def test_an_acceptance_for_a_restore_ends_when_the_old_cluster_has_more(second, applies):
+    accepting = with_decisions(inventory(), Decisions(accept_loss=True))
+    marker = replace(marker_of(ALL), decided=record_decisions(accepting, survey(*BEFORE), name(0), []))
+    hosts = survey(replace(BEFORE[0], marker=marker), second, BEFORE[2])
+    assert recall_decisions(inventory(), hosts, [marker], restores=True).decisions.accept_loss == applies

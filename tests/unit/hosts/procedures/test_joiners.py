@@ -3,7 +3,7 @@
 import os
 from contextlib import nullcontext
 from dataclasses import replace
-from datetime import timedelta
+from datetime import UTC, datetime, timedelta
 
 import pytest
 
@@ -237,3 +237,27 @@ def test_a_restore_leaves_out_an_emptied_host_that_cannot_start(tmp_path, unfit,
     diagnosis = leave_out_unfit(run, decide(run), decide)
     assert (diagnosis.members, diagnosis.others) == (names(*restored), names(0, 1, 2))
     assert {problem.host for problem in diagnosis.left_out} == set(names(0, 1, 2)) - set(names(*restored))
+
+
+@pytest.mark.parametrize(
+    ("fault", "codes"),
+    [
+        ({}, set()),
+        ({"exposed": True}, {"private-key-exposed"}),
+        ({"readable": False, "access": "root:root 600"}, {"certificate-unreadable"}),
+        ({"readable": False, "there": False, "pem": b""}, {"certificate-unreadable"}),
+    ],
+    ids=["usable", "world-readable", "wrong owner", "missing"],
+)
+def test_a_host_with_an_exposed_or_unusable_key_is_left_out_if_no_ca_can_replace_it(examine, fault, codes):
+    valid = files(certificate("leaf", names=["10.0.0.12"], begins=datetime(2020, 1, 1, tzinfo=UTC), days=9000))
+    with_fault = tuple(replace(file, **fault) if file.setting == "peer-key-file" else file for file in valid.files)
+    urls = {
+        "ETCD_INITIAL_ADVERTISE_PEER_URLS": "https://10.0.0.12:2380",
+        "ETCD_ADVERTISE_CLIENT_URLS": "https://10.0.0.12:2379",
+    }
+    joiner = replace(having(emptied(2)), conf=conf(2, **CONF, **urls), certificates=replace(valid, files=with_fault))
+    diagnosis = examine(leaderless(0), having(emptied(1)), joiner).current_diagnosis
+    assert (diagnosis.verdict, diagnosis.acts) == (Verdict.LOST, True)
+    assert {problem.code for problem in diagnosis.left_out} == codes
+    assert diagnosis.missing == (names(2) if codes else ())

@@ -407,3 +407,13 @@ def test_nothing_is_enabled_for_a_parked_manifest() -> None:
 def test_abort_announces_that_the_probe_is_restored() -> None:
     host = marked(facts(0, unit=pod_unit(pod=BARE), conf=conf(0)), replace(found(), conf=conf(0).sha256))
     assert rollback_actions(host) == ["Restore the liveness probe in the manifest."]
+
+
+@pytest.mark.parametrize(
+    ("launcher", "path"),
+    [(pod_unit(), MANIFEST), (replace(container_unit(), fragment="/a.service"), "/a.service")],
+    ids=["pod", "container"],
+)
+def test_a_backup_has_the_file_that_defines_the_member(launcher, path) -> None:
+    host = facts(0, unit=launcher)
+    assert path in host.advisor.definition_files(host)

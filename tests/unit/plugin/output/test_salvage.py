@@ -2,25 +2,30 @@
 
 from dataclasses import replace
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
+from requorum.audit.plan_file import stable_text
 from requorum.common import invocation
 from requorum.common.decisions import Decisions
 from requorum.common.request import Request
 from requorum.common.rescued import Rescued
 from requorum.etcd.snapshot import RESCUE, Replayed
 from requorum.etcd.storage.data_dir import unreadable
+from requorum.hosts.diagnosis.restores import RestorePlan
 from requorum.hosts.diagnosis.verdict.diagnose import diagnose
 from requorum.hosts.diagnosis.verdict.members import classify
 from requorum.hosts.facts import marker
 from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.procedures.registry import Procedures
 from requorum.hosts.procedures.restore.rules import check_before_replay
+from requorum.hosts.procedures.restore.salvage.procedure import SalvageProcedure
 from requorum.hosts.procedures.restore.salvage.rules import describe_repeat, may_have_data_elsewhere, needs_salvage
 from requorum.inventory.decisions import with_decisions
 from requorum.plugin.output.confirm import confirmation_text
 from requorum.plugin.output.layout import flatten
+from requorum.plugin.plans.approval import placeholders_of
 from tests.unit.builders import emptied, inventory, name, stopped, survey, unreachable
 from tests.unit.plugin.output.restoring_run import EMPTIED, HEALTHY, restoring
 
@@ -106,3 +111,23 @@ def test_a_rescue_turns_authentication_off_only_by_its_own_decision(tmp_path: Pa
 def test_an_earlier_salvage_does_not_count_as_a_rescue() -> None:
     assert not Replayed(RESCUE).is_same_request(WHOLE)
     assert Replayed(RESCUE).is_same_request(replace(WHOLE, rescued=Rescued()))
+
+
+def test_an_approved_replay_is_not_voided_by_another_file_or_a_larger_bump(tmp_path: Path) -> None:
+    """Clients keep writing between the plan and the run, and each replay writes a different file."""
+    stable = set()
+    for digit, bump in (("a", 1_000_123), ("b", 1_000_456)):
+        run = restoring(tmp_path, replayed=WHOLE, sha256=digit * 64)
+        run.diagnosis = run.diagnosis.with_plan(RestorePlan(replace(run.diagnosis.restore, bump=bump)))
+        stable.add(stable_text(f"restore {digit * 64} {digit * 16}.db --bump-revision {bump}", placeholders_of(run)))
+    assert len(stable) == 1
+
+
+@pytest.mark.parametrize(("wal", "is_offered"), [("a:/wal", True), ("", False)])
+def test_a_plain_restore_offers_the_later_writes_of_a_wal(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, wal: str, is_offered: bool
+) -> None:
+    monkeypatch.setattr(SalvageProcedure, "_replayer", SimpleNamespace(find_later_writes=lambda _: wal))
+    run = restoring(tmp_path, DAMAGED, *EMPTIED[1:])
+    run.diagnosis = SalvageProcedure(run)._with_later_writes(run.current_diagnosis)
+    assert ("--to-revision latest" in flatten(confirmation_text(run))) is is_offered

@@ -267,3 +267,17 @@ def test_both_flags_do_not_give_up_an_unmounted_disk(others: tuple[HostFacts, ..
     found = repaired(with_decisions(inventory(), keeping(0)), *others, host)
     assert (found.may_continue, found.replaced) == (False, ())
     assert codes(found)[0] == "data-inaccessible"
+
+
+def test_two_of_three_healthy_members_are_not_replaced_at_once() -> None:
+    asked = with_decisions(inventory(), Decisions(replace=names(1, 2)))
+    diagnosis = repaired(asked, healthy(0), healthy(1), healthy(2))
+    assert (diagnosis.acts, codes(diagnosis)) == (False, ["quorum-depends-on-replaced-member"])
+
+
+def test_the_member_that_has_started_is_forced_if_a_crashing_one_with_a_later_election_is_replaced() -> None:
+    asked = with_decisions(inventory(), Decisions(replace=names(2)))
+    kept = leaderless(0, data(0, commit=100, consistent=100, samples=SAMPLES))
+    elected = data(2, last=(3, 101), commit=100, consistent=100, samples=SAMPLES)
+    diagnosis = repaired(asked, kept, emptied(1), crashing(elected))
+    assert (diagnosis.verdict, diagnosis.acts, diagnosis.survivor) == (Verdict.LOST, True, name(0))

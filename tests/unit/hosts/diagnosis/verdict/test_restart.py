@@ -140,3 +140,9 @@ def test_member_that_exits_after_a_wait_is_started_only_if_another_start_can_giv
     refused = diagnosed(exiting_after_a_wait(0), exiting_after_a_wait(1), emptied(2))
     assert not refused.acts
     assert tuple(problem.host for problem in refused.problems if problem.code == EXITS) == names(0, 1)
+
+
+def test_intact_member_that_was_declared_lost_is_started_and_not_removed():
+    diagnosis = diagnosed(healthy(0), healthy(1), stopped(2), lost=(2,))
+    assert (diagnosis.acts, diagnosis.to_start) == (True, names(2))
+    assert (diagnosis.removals, diagnosis.joiners, diagnosis.others) == ((), (), ())

@@ -22,10 +22,11 @@ from requorum.offline.backups.plain_copy import copy_from_backup
 from requorum.offline.backups.stores.directory import DirectoryStore
 from requorum.remote.lock import HostLock
 from tests.encrypted_backups import new_key
-from tests.unit.builders import healthy, machine, members, name, stopped
+from tests.unit.builders import DEAF, healthy, machine, members, name, stopped
 from tests.unit.hosts.facts.samples import VERSIONS, Sample
-from tests.unit.hosts.procedures.backup.backup_world import SAMPLE, FakeRemote, World
+from tests.unit.hosts.procedures.backup.backup_world import COMPACTED_STORE, SAMPLE, FakeRemote, World
 from tests.unit.hosts.procedures.backup.backup_world import world as world
+from tests.unit.local_shell import stand_in
 
 pytestmark = pytest.mark.always
 
@@ -256,3 +257,18 @@ def test_only_abandoned_workspaces_are_swept(tmp_path: Path) -> None:
     assert (in_use.exists(), abandoned.exists()) == (True, False)
     remote.close()
     assert list(tmp_path.iterdir()) == [other]
+
+
+@pytest.mark.parametrize("denied", ["the survey", "the snapshot"])
+def test_a_backup_without_credentials_names_authentication_as_the_cause(
+    world: World, capsys: pytest.CaptureFixture[str], denied: str
+) -> None:
+    error = "Error: etcdserver: user name is empty"
+    for number in range(3):
+        if denied == "the survey":
+            world.add(replace(healthy(number), api=replace(DEAF, error=error)))
+        else:
+            stand_in(world.root / name(number), "etcdctl", f"digest=1\n{COMPACTED_STORE}\necho '{error}' >&2; exit 1")
+    assert world.back_up() != 0
+    assert world.backups == []
+    assert "[auth-enabled]" in capsys.readouterr().err

@@ -30,6 +30,7 @@ from tests.unit.hosts.procedures.quota.full_members import (
     with_quota,
 )
 from tests.unit.hosts.procedures.quota.full_members import examine as examine
+from tests.unit.hosts.runtimes.data_only_hosts import in_container
 
 
 def full_on_disk(n: int) -> HostFacts:
@@ -210,3 +211,10 @@ def test_a_compaction_before_the_alarm_is_resumed_but_never_delays_a_recovery(ex
     assert FreeSpace(examine(*marked(first, *shrunk))).members == []
     outage = examine(*marked(first, *hosts[:2], stopped(2)))
     assert (outage.acts, FreeSpace(outage).members) == (True, [])
+
+
+def test_a_launcher_whose_settings_are_never_edited_frees_space_but_keeps_its_quota(examine: Examine) -> None:
+    hosts = [in_container(facts) for facts in FULL]
+    assert set(codes(examine(*hosts, quota=4 * GIB))) == {"quota-not-editable"}
+    run = examine(*hosts)
+    assert (run.acts, FreeSpace(run).members) == (True, [*names(0, 1, 2)])
