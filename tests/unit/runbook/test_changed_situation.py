@@ -60,3 +60,15 @@ def test_nothing_is_forced_once_a_fenced_host_has_its_data_back(monkeypatch):
         monkeypatch, step, check_none_returned=lambda _: [], check_no_data_returned=lambda _: CHANGED
     )
     assert executor.mock_calls == []
+
+
+@pytest.mark.parametrize("step", [test_4_single_member.test_stop_survivor, test_4_single_member.test_force_new_cluster])
+def test_the_survivor_is_left_alone_while_another_host_is_not_fenced(monkeypatch, step):
+    """Emptied hosts in a crash loop would bootstrap a cluster as soon as the survivor stops."""
+    monkeypatch.setattr(test_4_single_member, "read_ahead", lambda read: read)
+    monkeypatch.setattr(test_4_single_member, "precondition", lambda *_, **__: nullcontext())
+    monkeypatch.setattr(test_4_single_member, "action", lambda *_, **__: pytest.fail("the action has begun"))
+    host = MagicMock()
+    host.etcd.processes = ()
+    with pytest.raises(AssertionError, match="emptied-host"):
+        step(host, MagicMock(unfenced=lambda: ["emptied-host"]))

@@ -11,7 +11,7 @@ from requorum.hosts.recovery.run import Run
 from requorum.plugin.steps.definition import ATTRIBUTE
 from runbook import test_manual_attempts as steps
 from runbook import test_stopped_members
-from tests.unit.builders import emptied, healthy, inventory, members, names, stopped, survey
+from tests.unit.builders import emptied, healthy, inventory, members, names, process, stopped, survey
 
 EARLY, START, LATE = (
     getattr(one, ATTRIBUTE)
@@ -69,6 +69,16 @@ def test_the_edit_waits_for_the_joins_or_announces_a_pause(
     assert run.acts, run.diagnosis.problems
     assert (run.hosts(EARLY.on), run.hosts(steps.unforced_last)) == (((), names(0)) if waits else (names(0), ()))
     assert ("Writes will pause" in ManualForceRepair(run).describe()) is pauses
+
+
+@pytest.mark.parametrize(("is_in_use", "restarted"), [(False, ()), (True, (1,))], ids=["configured", "in use"])
+def test_a_serving_service_is_restarted_only_if_its_process_has_the_flag(is_in_use, restarted):
+    flagged = replace(healthy(1), processes=(process(forced=is_in_use),))
+    flagged = replace(flagged, unit=replace(flagged.unit, forces=("/etc/etcd/etcd.conf",)))
+    run = Run("plan", inventory(), Path("unused"), "r1", "ada@desk", 1, (), survey(healthy(0), flagged, healthy(2)))
+    run.adopt(give_verdict(run))
+    assert (run.acts, run.hosts(EARLY.on)) == (True, names(1))
+    assert run.hosts(steps.manually_forced_members) == names(*restarted)
 
 
 def test_every_removal_of_the_flag_is_a_point_of_no_return() -> None:

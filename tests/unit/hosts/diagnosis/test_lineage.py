@@ -40,6 +40,7 @@ from tests.unit.builders import (
     recovery_marker,
     stopped,
     survey,
+    unit,
     unreachable,
 )
 from tests.unit.hosts.diagnosis.choices import assert_choice
@@ -85,6 +86,20 @@ def test_old_quorum_does_not_count_against_a_survivor_forced_by_a_recovery(how: 
     assert found.acts
     assert (found.survivor, found.members, found.stale_members) == (name(0), names(0), names(1, 2))
     assert any("has a quorum of its own" in line for line in found.proof)
+
+
+@pytest.mark.parametrize(
+    "first",
+    [
+        pytest.param(replace(healthy(1, leader=1), unit=replace(unit(), fence_file=True)), id="the file is written"),
+        pytest.param(healthy(1, leader=1, unit=unit(fenced=True)), id="systemd has loaded it"),
+    ],
+)
+def test_old_quorum_is_still_fenced_first_after_an_interrupted_fence(first: HostFacts) -> None:
+    survivor = with_force_marker(healthy(0, ALONE, marker=recovery_marker()))
+    diagnosis = diagnose(inventory(lost=[1, 2]), survey(survivor, first, healthy(2, leader=1)))
+    assert (diagnosis.verdict, diagnosis.acts, diagnosis.survivor) == (Verdict.UNFINISHED, True, name(0))
+    assert diagnosis.stale_members == diagnosis.unfenced == names(1, 2)
 
 
 def test_manually_forced_member_does_not_overrule_a_running_quorum() -> None:

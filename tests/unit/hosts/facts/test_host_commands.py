@@ -260,6 +260,14 @@ def test_etcd_data_near_an_empty_data_directory_is_found(tmp_path: Path) -> None
     assert moved.nearby_data[0] == f"{tmp_path}/data/member/wal"
 
 
+def test_etcd_data_above_the_data_directory_is_found(tmp_path: Path) -> None:
+    """A package update has reset `data-dir` to a directory inside the one in use."""
+    for folder in ("etcd/member/snap", "etcd/default.etcd"):
+        (tmp_path / folder).mkdir(parents=True)
+    (tmp_path / "etcd/member/snap/db").write_text("x", encoding="utf-8")
+    assert f"{tmp_path}/etcd/member" in surveyed(tmp_path, f"ETCD_DATA_DIR={tmp_path}/etcd/default.etcd\n").nearby_data
+
+
 @pytest.mark.parametrize("code", [0, 1, 124])
 def test_timed_out_search_is_reported_with_partial_results(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, code: int

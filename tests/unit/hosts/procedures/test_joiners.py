@@ -32,10 +32,12 @@ from requorum.run.verdict import Verdict
 from tests.unit.builders import (
     STOPPED,
     conf,
+    data,
     emptied,
     healthy,
     inventory,
     leaderless,
+    member,
     members,
     name,
     names,
@@ -45,13 +47,15 @@ from tests.unit.builders import (
     unit,
     unreachable,
 )
+from tests.unit.hosts.diagnosis.preflight import certified_hosts
 from tests.unit.hosts.procedures.restore.restores import SNAPSHOT
-from tests.unit.made_certificates import CONF, NOW, certificate, files
+from tests.unit.made_certificates import CA, CONF, NOW, OTHER, certificate, files
 
 OBSTACLES = {
     "etcd-version-mismatch": {"etcd_version": "3.5.16"},
     "etcd-missing": {"etcd_version": ""},
     "data-no-space": {"data_free": 0},
+    "data-nested-mount": {"mounted_within": ("/var/lib/etcd/member/wal",)},
     "clock-skew": {"clock": 1_700_000_600.0},
     "backup-no-space": {"backup_free": 0},
     "backup-inside-data": {"backup_inside": "/var/lib/etcd"},
@@ -113,6 +117,66 @@ def test_a_host_whose_certificate_has_expired_is_left_out_if_no_ca_can_renew_it(
     diagnosis = examine(leaderless(0), having(emptied(1)), joiner).current_diagnosis
     assert (diagnosis.verdict, diagnosis.acts, diagnosis.missing) == (Verdict.LOST, True, names(2))
     assert "certificate-expired" in {problem.code for problem in diagnosis.left_out}
+
+
+def with_certificate(host, number, leaf=None, trusted=CA):
+    """Return the host with TLS. Its certificate is valid unless another one is given."""
+    certified = certified_hosts.host(number, leaf or certified_hosts.leaf(number), trusted)
+    return replace(host, conf=certified.conf, certificates=certified.certificates)
+
+
+@pytest.mark.parametrize(
+    ("leaf", "trusted", "code"),
+    [
+        pytest.param(certified_hosts.leaf(2, "other"), OTHER, "peer-certificate-untrusted", id="another CA"),
+        pytest.param(
+            certificate("leaf", names=["old-name.example.com"]), CA, "certificate-name-missing", id="another name"
+        ),
+    ],
+)
+def test_a_host_whose_certificate_the_survivor_would_reject_is_left_out(examine, leaf, trusted, code):
+    fit = with_certificate(leaderless(0), 0), with_certificate(having(emptied(1)), 1)
+    diagnosis = examine(*fit, with_certificate(having(emptied(2)), 2, leaf, trusted)).current_diagnosis
+    assert (diagnosis.acts, diagnosis.joiners, diagnosis.missing) == (True, names(1), names(2))
+    assert {problem.code for problem in diagnosis.left_out} == {code}
+
+
+@pytest.mark.parametrize(
+    ("leaf", "trusted", "code"),
+    [
+        pytest.param(
+            certificate("leaf", names=["10.0.0.11"], begins=NOW - timedelta(days=9), days=8),
+            CA,
+            "certificate-expired",
+            id="expired",
+        ),
+        pytest.param(
+            certificate("leaf", names=["10.0.0.11"], begins=NOW + timedelta(days=1)),
+            CA,
+            "certificate-not-yet-valid",
+            id="not valid yet",
+        ),
+        pytest.param(
+            None, certificate("ca", begins=NOW - timedelta(days=9), days=8), "certificate-expired", id="expired CA"
+        ),
+    ],
+)
+def test_a_member_with_data_and_a_bad_certificate_refuses_the_run(examine, leaf, trusted, code):
+    """It would complete the quorum, and no CA can renew its certificate."""
+    listed = tuple(replace(member(n), peer_urls=(f"https://10.0.0.{10 + n}:2380",)) for n in range(3))
+    hosts = (
+        with_certificate(leaderless(0, data(0, listed)), 0),
+        with_certificate(stopped(1, data(1, listed)), 1, leaf, trusted),
+        with_certificate(having(emptied(2)), 2),
+    )
+    diagnosis = examine(*hosts).current_diagnosis
+    assert (diagnosis.verdict, diagnosis.acts) == (Verdict.RESTARTABLE, False)
+    assert (code, name(1)) in {(problem.code, problem.host) for problem in diagnosis.problems}
+
+
+def test_a_data_directory_that_contains_the_system_still_refuses(examine):
+    host = replace(having(emptied(2), system_dirs_in_data=("/var/lib",)), conf=conf(2, ETCD_DATA_DIR="/var/lib"))
+    assert remaining(examine(leaderless(0), having(emptied(1)), host), 2) == ["data-dir-not-dedicated"]
 
 
 def test_the_confirmation_and_the_result_say_why(examine):

@@ -15,6 +15,7 @@ from tests.unit.builders import conf, emptied, healthy, machine, name
 from tests.unit.etcd.wal_writer import FIRST, Writer, read_entries
 from tests.unit.hosts.facts.samples import Sample
 from tests.unit.local_shell import LocalShell
+from tests.unit.safeguards.situation import Data
 
 SAMPLE = Sample("3.4.23")
 PEER_URL = "http://127.0.0.1:51085"
@@ -65,6 +66,17 @@ def test_an_emptied_host_is_ahead_of_a_quorum_that_lags(tmp_path: Path) -> None:
     [found] = read(empty_host(), copy, serving(tmp_path / "own", ENTRIES[:166], 150)).left_behind
     assert (found.data.db, found.extra.count, found.extra.has_diverged) == (None, 10, False)
     assert (found.extra.keys[0], len(found.extra.keys) + found.extra.more_keys) == ("/late/30", 10)
+
+
+@pytest.mark.parametrize(("moment", "is_reported"), [("unwritten", False), ("current", True)])
+def test_data_that_was_never_written_to_is_ignored(tmp_path: Path, moment: str, is_reported: bool) -> None:
+    """Debian's package starts etcd when it is installed on a reprovisioned host."""
+    folder = tmp_path / "default/member"
+    for path, content in Data(moment).files("etcd-1").items():
+        (folder / path).parent.mkdir(parents=True, exist_ok=True)
+        (folder / path).write_bytes(content)
+    host = read(empty_host("http://etcd-1.peers:2380"), str(folder))
+    assert host.machine.nearby_data == (str(folder),) * is_reported
 
 
 @pytest.mark.parametrize(("member_end", "counts"), [(166, [10]), (176, [])])

@@ -198,6 +198,24 @@ def test_long_wal_needs_a_differing_record() -> None:
     assert diagnose(ACCEPTING, survey(long, *others(revision=1))).other_cluster == names(1, 2)
 
 
+def with_long_wal(n: int) -> HostFacts:
+    """Return a stopped member whose surveyed segments begin long after the bootstrap."""
+    on_disk = data(n, last=(2, 900), commit=900, consistent=900, revision=800, samples={864: (2, 1)})
+    return stopped(n, replace(on_disk, log=replace(on_disk.log, first_index=850), first_start=1000))
+
+
+def test_stopped_cluster_with_writes_is_not_taken_for_members_behind_a_long_wal() -> None:
+    """No entry is in both WALs. Only the databases show that the histories differ."""
+    bootstrapped = [replace(stopped(n, new(n, revision=51)), unrelated_to=frozenset(names(0))) for n in (1, 2)]
+    hosts = survey(with_long_wal(0), *bootstrapped)
+    assert_choice(hosts, "2 separate histories", keeps=0, discards=[1, 2], code=REFUSAL[0])
+
+
+def test_member_far_behind_a_long_wal_is_started() -> None:
+    diagnosis = decided(survey(stopped(0, old(0)), with_long_wal(1), with_long_wal(2)), Decisions())
+    assert (diagnosis.verdict, diagnosis.to_start, diagnosis.others) == (Verdict.RESTARTABLE, names(1, 2, 0), ())
+
+
 def test_abort_does_not_take_a_cluster_of_one_for_a_forced_start() -> None:
     survivor = stopped(0, old(0))
     marker = marker_for(survivor, replace(recovery_marker(), members=member_lines(survivor)))

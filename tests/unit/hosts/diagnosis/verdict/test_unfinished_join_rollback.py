@@ -15,6 +15,7 @@ from tests.unit.builders import (
     emptied,
     healthy,
     inventory,
+    leaderless,
     members,
     name,
     names,
@@ -47,6 +48,18 @@ def test_finished_rollback_is_not_repeated() -> None:
     survivor = stopped(0, two_voters(0), marker=replace(recovery_marker(), way_back="abc"))
     found = diagnose(inventory(), survey(survivor, stopped(1, two_voters(1)), emptied(2)))
     assert found.verdict is Verdict.RESTARTABLE
+
+
+@pytest.mark.parametrize("way_back", ["", "abc"], ids=["killed after the addition", "the rollback is used up"])
+def test_a_voter_that_was_added_and_never_started_is_dropped_by_a_new_forced_start(way_back):
+    """etcd 3.3 has no learners, so the addition has cost the forced survivor its quorum."""
+    marker = replace(recovery_marker(), way_back=way_back)
+    on_disk = data(0, members(0, 1, unstarted=[1]))
+    survivor = replace(leaderless(0, on_disk, marker=marker), forced_by=recovery_marker())
+    others = [emptied(n, fenced=True, marker=recovery_marker()) for n in (1, 2)]
+    diagnosis = diagnose(inventory(), survey(survivor, *others))
+    assert (diagnosis.verdict, diagnosis.acts, diagnosis.survivor) == (Verdict.LOST, True, name(0))
+    assert diagnosis.joiners == names(1, 2)
 
 
 ADDED = ConfChange(120, "add", node(2), "", (peer(2),))

@@ -134,6 +134,13 @@ def test_lost_when_three_of_five_are_gone() -> None:
     assert (found.others, found.joiners, found.missing) == (names(0, 2, 3), names(0, 2, 3), names(4))
 
 
+@pytest.mark.parametrize(("with_data", "verdict"), [(3, Verdict.LOST), (4, Verdict.RESTARTABLE)])
+def test_seven_members_need_four_with_data(with_data: int, verdict: Verdict) -> None:
+    seven = members(*range(7))
+    hosts = [stopped(n, data(n, seven)) if n < with_data else emptied(n) for n in range(7)]
+    assert diagnose(inventory(7), survey(*hosts)).verdict is verdict
+
+
 def test_not_lost_when_two_of_five_are_gone() -> None:
     five = members(*FIVE)
     hosts = [leaderless(n, data(n, five)) for n in range(3)]
@@ -302,6 +309,12 @@ def test_survivor_has_the_most_data(
     assert (found.verdict, found.survivor) == (Verdict.LOST, name(better))
 
 
+def test_stopped_member_with_more_data_is_preferred_to_a_running_one() -> None:
+    running = with_data(0, last=(2, 90), commit=90, consistent=90, revision=40)
+    diagnosis = diagnose(*five_with(running, stopped(4, data(4, members(*FIVE)))))
+    assert (diagnosis.verdict, diagnosis.acts, diagnosis.survivor) == (Verdict.LOST, True, name(4))
+
+
 def test_tie_goes_to_the_first_host_of_the_inventory() -> None:
     found = diagnose(*five_with(with_data(1), with_data(0)))
     assert found.survivor == name(0)
@@ -369,6 +382,14 @@ def test_removed_member_is_never_the_survivor() -> None:
     found = diagnose(inventory(), survey(leaderless(0, data(0, without)), emptied(1), stopped(2, gone)))
     assert (found.verdict, found.survivor) == (Verdict.LOST, name(0))
     assert "It was removed" in proof(found)
+
+
+def test_the_only_data_is_salvaged_if_its_member_was_removed() -> None:
+    removed = stopped(2, data(2, members(0, 1), removed=(node(2),)))
+    diagnosis = diagnose(inventory(), survey(emptied(0), emptied(1), removed))
+    assert (diagnosis.verdict, diagnosis.acts) == (Verdict.UNPROVEN, False)
+    assert codes(diagnosis) == [("no-eligible-survivor", "")]
+    assert diagnosis.problems[0].decisions == keeping(2)
 
 
 def test_damaged_data_blocks_a_forced_start_until_it_is_declared_lost() -> None:

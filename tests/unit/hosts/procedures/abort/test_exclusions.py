@@ -21,11 +21,13 @@ from requorum.hosts.procedures.abort.rules import plan_rollback
 from requorum.run.change import Change
 from requorum.run.unknown import UnreachableHost
 from tests.unit.builders import (
+    data,
     healthy,
     inventory,
     leaderless,
     members,
     name,
+    node,
     recovery_marker,
     stopped,
     survey,
@@ -73,6 +75,13 @@ def test_removed_member_stays_fenced() -> None:
         [entry] = [line for line in rollback_plan.left if line.startswith(f"{name(n)} stays fenced")]
         assert "its member was removed" in entry
         assert "Do not start etcd there" in entry
+
+
+def test_removed_members_are_not_started_in_place_of_a_stopped_survivor() -> None:
+    down = replace(stopped(0, data(0, members(0), removed=(node(1), node(2)))), forced_by=FORCED)
+    rollback_plan = plan_for(marked(down, down), *REMOVED)
+    assert rollback_plan.acts
+    assert rollback_plan.actions == tuple(f"{name(n)}: Only remove the marker." for n in range(3))
 
 
 def test_baseline_of_a_removed_member_includes_its_fence() -> None:

@@ -213,6 +213,17 @@ def test_member_list_comes_from_the_quorum() -> None:
     assert "Removed: a2" in plan_for(*joined, OTHERS[1]).problems[0].summary
 
 
+@pytest.mark.parametrize(
+    ("listed", "refusals"), [((0, 1, 2), []), ((0, 1), ["abort-too-late"])], ids=["fenced", "removed"]
+)
+def test_with_quorum_a_removal_is_the_point_of_no_return(listed: tuple[int, ...], refusals: list[str]) -> None:
+    marker = replace(BEGUN, forces=False)
+    serving = [marked(healthy(n, members(*listed)), healthy(n), marker) for n in (0, 1)]
+    rollback_plan = plan_for(*serving, marked(emptied(2, STOPPED, fenced=True), emptied(2), marker))
+    assert [problem.code for problem in rollback_plan.problems] == refusals
+    assert rollback_plan.acts == (not refusals)
+
+
 def test_quorum_that_returned_by_itself_is_no_obstacle() -> None:
     rollback_plan = plan_for(
         *(marked(healthy(n), leaderless(n)) for n in (0, 1)), marked(stopped(2, fenced=True), leaderless(2))
