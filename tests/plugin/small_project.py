@@ -6,6 +6,7 @@ The FAULTS variable (JSON) injects faults:
 - in a step: {"20 b": "precondition"}
 - for --abort: {"undo": "nothing"} or {"undo": "problem"}
 - in the survey: {"survey": "wait"} blocks on host b until the file ``go`` exists; {"survey": "problem"} refuses.
+  {"survey": "error"} and {"survey": "interrupt"} end it before it has a diagnosis.
 - {"version": "3.8.0"} is the version of etcd that the check for untested versions sees on host b.
 """
 
@@ -52,6 +53,7 @@ with quick_imports():
     from requorum.common.problems import Problem
     from requorum.hosts.procedures import inspection
     from requorum.plugin.state import current_run
+    from requorum.remote import RemoteError
     from requorum.hosts.diagnosis.rollback import HostRollbackPlan
 
 HERE = Path(__file__).parent
@@ -62,6 +64,11 @@ REMEDY = "Mount the data volume on b:\\nmount -o ro,noatime /dev/mapper/a-volume
 
 
 def fake_survey(run, **_):
+    faults = json.loads(os.environ.get("FAULTS", "{}"))
+    if faults.get("survey") == "error":
+        raise RemoteError("b", expected="a login", found="permission denied", advice="Correct the login.")
+    if faults.get("survey") == "interrupt":
+        raise KeyboardInterrupt
     verdict = Verdict(os.environ.get("VERDICT", "lost"))
     run.model = HostModel(dict.fromkeys("abc")) if run.mode == "plan" else None
     run.survey, run.recovery = {}, run.name
@@ -70,7 +77,6 @@ def fake_survey(run, **_):
         members=("a",), others=("b", "c"),
         joiners=("b", "c"),
     )
-    faults = json.loads(os.environ.get("FAULTS", "{}"))
     undo, end = faults.get("undo", ""), time.monotonic() + 20
     if faults.get("survey") == "problem":
         problem = Problem("too-few-hosts", "b", "Its data directory could not be read.", REMEDY)

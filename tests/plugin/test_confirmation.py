@@ -53,6 +53,13 @@ def test_output_after_the_prompt_is_in_order(project: Project, args: tuple[str, 
     assert places == sorted(places), result.output
 
 
+@pytest.mark.parametrize(("fault", "exit", "reason"), [("error", 6, "permission denied"), ("interrupt", 2, "Ctrl-C")])
+def test_a_recovery_whose_survey_does_not_finish_ends_with_its_reason(project, fault, exit, reason):
+    result = project.run(survey=fault)
+    result.assert_output(exit, reason, "Nothing was changed")
+    assert [record.exit for record in project.records(Ended)] == [exit]
+
+
 @pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM, signal.SIGHUP])
 def test_a_signal_at_the_prompt_stops_the_run_before_any_step(project: Project, number: int) -> None:
     with project.at_prompt() as (started, _):
