@@ -89,6 +89,7 @@ def test_room_is_made_before_and_after_the_quota_is_full(deploy, tmp_path):
     user.run("plan")
     for command in re.findall(r"(?m)^ +(kubectl .* etcdctl .*)$", user.output):
         subprocess.run(shlex.split(command), env=etcd.namespace.environment, check=True)
+    user.run("recover", "--defragment")
     assert_has_room(etcd)
 
     # etcd has raised its alarm.
