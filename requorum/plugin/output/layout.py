@@ -19,6 +19,8 @@ _Value = TypeVar("_Value")
 
 _WORD = re.compile(r"(?:`[^`]*`|\S)+")
 """A unit that stays on one line: a word, or a span in backticks with the punctuation around it."""
+_PATH = re.compile(r"/(?:[^:/]*[^:/\s]/)+[^\s/]*\w")
+"""A line that is only an absolute path. Its directories may have spaces."""
 _SENTENCE_END = re.compile(r"[^\s.][.:?]$")
 _PROGRAM = re.compile(
     r"([A-Z][A-Z0-9_]*=\S*|sudo|ssh\S*|scp|systemctl|journalctl|etcdctl\d?|etcdutl|docker|podman|oc|openssl|master-\w+"
@@ -54,7 +56,7 @@ def wrap(text: str, first: str = "", rest: str | None = None, *, columns: int = 
             lines.append(f"{prefix}{'  ' if lines else ''}{source[2:] if source.startswith('  ') else source}")
             continue
         words: list[str] = []
-        for word in _WORD.findall(source):
+        for word in [source] if _PATH.fullmatch(source) else _WORD.findall(source):
             if words and len(prefix) + len(" ".join([*words, word])) > (columns or _width):
                 lines.append(prefix + " ".join(words))
                 prefix = indent

@@ -46,3 +46,9 @@ def test_no_full_stop_is_added_to_a_command() -> None:
 def test_step_numbers_end_in_one_column() -> None:
     lines = [status_and_number(*one, 11) for one in (("ok", 51), ("ok", 58.5), ("FAILED", 58.5), ("skipped", 58.5))]
     assert lines == ["ok       51", "ok     58.5", "FAILED 58.5", "skipped 58.5"]
+
+
+def test_a_path_with_a_space_stays_on_one_line() -> None:
+    path = f"/home/ada/My Documents{PATH}/report.html"
+    assert labelled("report", path) == f"report    {path}"
+    assert "\n" in labelled("next", f"{PATH} is not a directory, so move it aside.")
