@@ -18,6 +18,9 @@ from lab import Lab, checksums, machine, network, pki, shell, wait
 from lab.parallel import in_parallel
 from lab.spec import Host
 from lab.writer import Write
+from requorum.audit.journal.file import Journal
+from requorum.audit.journal.records import Planned
+from tests.rehearsal.helpers.journals import step_name
 from tests.rehearsal.helpers.runbook_runs import (
     Done,
     assert_cluster_complete,
@@ -149,7 +152,10 @@ def healthy(lab: Lab, problems: Iterable[str] = (), *, inventory: Path | None = 
 
 def assert_never_forced(done: Done) -> None:
     """Assert that the run used the existing quorum and did not force a new cluster."""
-    assert "test_force_new_cluster" not in done.journal.read_text(encoding="utf-8")
+    planned = [entry.record for entry in Journal(done.journal).entries() if isinstance(entry.record, Planned)]
+    steps = {step_name(step.step) for record in planned for step in record.steps}
+    assert steps, done.output
+    assert "force_new_cluster" not in steps
 
 
 def with_saved_writes(lab: Lab, name: str, then: Callable[[], None]) -> list[Write]:
