@@ -192,7 +192,7 @@ def _bytes(text: str) -> bytes:
 
 @dataclass(frozen=True)
 class AssembleFile(ScriptChange):
-    """Write a file atomically from new text and byte ranges of other files, which are neither sent nor recorded."""
+    """Write a file atomically from new text and byte ranges of other files, which are not recorded."""
 
     path: str
     parts: tuple[Span | str, ...]
@@ -204,20 +204,33 @@ class AssembleFile(ScriptChange):
     """The user who reads the file. If there is no such user, it is the owner of `reader_of`."""
     reader_of: str = ""
     """If given, the new file's directory is closed to all but root and the reader."""
+    generated: Mapping[str, str] = field(default_factory=dict, repr=False, compare=False)
+    """The text of the generated files, by path. Their ranges are sent, whereas the host reads the others itself.
+
+    Quadlet writes its unit again at each reload, and may then put the same options in another order.
+    """
     can_share_command = True
 
     @classmethod
     def of(
-        cls, host: str, path: str, parts: Sequence[Span | str], texts: Mapping[str, str], **access: str
+        cls,
+        host: str,
+        path: str,
+        parts: Sequence[Span | str],
+        texts: Mapping[str, str],
+        generated: Mapping[str, str] | None = None,
+        **access: str,
     ) -> AssembleFile:
-        """Return the change for parts whose ranges count the characters of `texts`."""
+        """Return the change for parts whose ranges count the characters of `texts` and `generated`."""
+        generated = generated or {}
+        texts = {**texts, **generated}
 
         def in_bytes(span: Span) -> Span:
             text = texts[span.path]
             return Span(span.path, len(_bytes(text[: span.start])), len(_bytes(text[: span.end])))
 
         ranges = tuple(part if isinstance(part, str) else in_bytes(part) for part in parts)
-        return cls(host, path, ranges, _sha(join(parts, texts)), **access)
+        return cls(host, path, ranges, _sha(join(parts, texts)), generated=generated, **access)
 
     @property
     def writes(self) -> str:
@@ -236,7 +249,8 @@ class AssembleFile(ScriptChange):
         functions = HAS_LABELS + shell_script("hosts/changes/assemble_file.sh")
         prepare = call("prepare_assembled_path", self.path, self.reader, self.reader_of)
         install = call("install_assembled_file", self.path, self.sha256, self.like)
-        return f"""{functions}{prepare} || return 1
+        heading = UNLISTED if self.generated else ""
+        return f"""{heading}{functions}{prepare} || return 1
 {new_file(quote(self.path))}
 {{ {self._print_parts()}; }} > "$new"
 {install} "$new" || {{ rm -f "$new"; return 1; }}"""
@@ -247,6 +261,9 @@ class AssembleFile(ScriptChange):
         for part in self.parts:
             if isinstance(part, str):
                 commands.append(f"printf %s {quote(part)}")
+            elif part.path in self.generated:
+                content = _bytes(self.generated[part.path])[part.start : part.end]
+                commands.append(f"printf %s {quote(base64.b64encode(content).decode())} | base64 -d")
             else:
                 commands.append(f"head -c {part.end} {quote(part.path)} | tail -c +{part.start + 1}")
         return " && ".join(commands)

@@ -87,11 +87,11 @@ class UnitRuntime(Runtime):
         """Write the files. The facts report a force if the first drop-in exists, so the second never exists without it."""
         host, conf, runtime = facts.name, facts.conf, facts.unit.runtime
         overlay = _overlay(facts, leads_joins=leads_joins)
-        texts = {**conf.texts, **(conf.source.generated if isinstance(conf.source, UnitSource) else {})}
+        generated = conf.source.generated if isinstance(conf.source, UnitSource) else {}
         readers = {"reader": facts.unit.user, "reader_of": conf.data_dir}
         changes: list[Change] = [
             *(
-                AssembleFile.of(host, path, parts, texts, like=original, **readers)
+                AssembleFile.of(host, path, parts, conf.texts, generated, like=original, **readers)
                 for path, (original, parts) in overlay.copies.items()
             ),
             WriteFile(host, ENVIRONMENT, overlay.environment, is_generated=True),
@@ -102,7 +102,7 @@ class UnitRuntime(Runtime):
         last = last_drop_in(runtime.unit)
         return [
             *changes,
-            AssembleFile.of(host, last, overlay.drop_in, texts, like=runtime.force),
+            AssembleFile.of(host, last, overlay.drop_in, conf.texts, generated, like=runtime.force),
             ReloadUnits(host, last, present=True),
             ReloadUnits(host, runtime.force, present=True),
         ]

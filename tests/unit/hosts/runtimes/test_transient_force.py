@@ -1,5 +1,6 @@
 """The forced start of a unit, for every source of settings."""
 
+import base64
 import stat
 from pathlib import Path
 
@@ -11,6 +12,8 @@ from requorum.hosts.changes.config import SetForce
 from requorum.hosts.changes.files import AssembleFile
 from requorum.hosts.changes.service import StartEtcd
 from requorum.hosts.runtimes.registry import runtime_of
+from requorum.remote.recording import recorded_command
+from requorum.remote.script import UNLISTED
 from requorum.run.change import ChangeFailedError
 from tests.unit.etcd.units import CONF, IMAGE, LAYOUTS, OWN, RUN, unit, variables
 from tests.unit.hosts.runtimes.unit_hosts import UNIT, host_with
@@ -71,6 +74,20 @@ def test_a_copy_is_assembled_on_the_host_and_is_as_private_as_the_original(tmp_p
     assert copy.read_text() == text.replace("false", "true")
     assert [stat.S_IMODE(path.stat().st_mode) for path in (copy, copy.parent)] == [0o640, 0o700]
     assert "hunter2" not in change.script() + change.describe() + repr(change)
+
+
+def test_a_generated_unit_is_repeated_as_it_was_read(tmp_path: Path) -> None:
+    """A reload has reordered its options since the survey. Its text may have a secret, so it is not recorded."""
+    generated, text = tmp_path / "etcd.service", "podman run --pull always --env PASSWORD=hunter2"
+    generated.write_text("podman run --env PASSWORD=hunter2 --pull always")
+    path, drop_in = str(generated), tmp_path / "force.conf"
+    change = AssembleFile.of("host", str(drop_in), [Span(path, 0, len(text)), " -e X"], {}, {path: text}, like=path)
+    assert change.do(LocalShell())
+    assert drop_in.read_text() == f"{text} -e X"
+    recorded = recorded_command(change.script()) + change.describe() + repr(change)
+    assert "hunter2" not in recorded
+    assert base64.b64encode(text.encode()).decode() not in recorded
+    assert UNLISTED in change.script()
 
 
 def test_no_copy_is_made_of_a_file_that_has_changed(tmp_path: Path) -> None:
