@@ -157,6 +157,9 @@ def test_member_running_on_two_hosts_loses_no_write(lab3: Lab) -> None:
     start(lab3, lab3.hosts)
     wait.until(lambda: lab3.run("etcd-2", "pgrep -x etcd", check=False).returncode == 0, "etcd-2 runs", 30)
     done = run(lab3)
+    if done.failed_steps == {"same_data"}:  # etcd-0 has stopped serving since the survey, and the advice is to rerun.
+        assert (done.exit, done.summary["changes_made"]) == (6, 0), done.output
+        done = run(lab3)
     if "cloned-member" in done.problems:
         done = run(lab3, "--survivor", "etcd-1.example.com")
     assert done.exit == 0, done.output

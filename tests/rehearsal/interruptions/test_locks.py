@@ -75,7 +75,7 @@ def test_break_lock_takes_over_from_a_hung_run(lab3: Lab, tmp_path: Path) -> Non
         unchanged = lab3.checksums()
     assert first.done.exit == 1, first.done.output
     assert first.done.failed_steps == {EARLY.step}, first.done.output
-    assert str(second.summary["run"]) in first.done.output
+    assert str(second.summary["run"]) in first.done.output, first.done.output
     assert checksums.changes(unchanged, lab3.checksums()) == []
     assert_cluster_complete(lab3, writes)
 
