@@ -8,6 +8,7 @@ from pathlib import Path
 from lab import Lab
 from tests.rehearsal.helpers.hazards import LOST, plans_start, reissue_certificates, start, stop
 from tests.rehearsal.helpers.interruptions import At, kill
+from tests.rehearsal.helpers.quotas import assert_repaired, out_of_space
 from tests.rehearsal.helpers.runbook_runs import (
     assert_cluster_complete,
     assert_outcome,
@@ -102,15 +103,32 @@ def test_moved_members_that_the_quorum_needs_restart_one_at_a_time(lab3: Lab, tm
     """They still listen on their lost addresses. The leader has a quorum only because they call it from the new ones."""
     writes = written(lab3, 20)
     before = member_ids(lab3)
-    lab3.lead("etcd-0")
+    stop(lab3, LOST)  # Otherwise they would write to their dead connections for minutes.
     moved = move(lab3, LOST, tmp_path)
-    for name in LOST:  # etcd accepts a peer only if its certificate has the source address.
-        reissue_certificates(moved, name)
+    for name in LOST:
+        reissue_certificates(moved, name)  # etcd accepts a peer only if its certificate has the source address.
+        moved.run(name, "echo 1 > /proc/sys/net/ipv4/ip_nonlocal_bind")
+    start(moved, LOST)
     moved.wait_healthy(["etcd-0"], within=60)
 
     done = run(moved)
     assert_outcome(done, exit=0, outcome="recovered", verdict="degraded")
     assert "restart_on_new_address" in done.passed_steps
+    assert member_ids(moved) == before
+    assert_cluster_complete(moved, writes)
+    assert_on_new_addresses(moved, lab3)
+
+
+def test_a_moved_member_of_a_full_cluster_starts_before_the_defragmentation(lab3: Lab, tmp_path: Path) -> None:
+    """If it started afterwards, its full database would raise the alarm again."""
+    writes = out_of_space(lab3, is_live=False)
+    before = member_ids(lab3)
+    stop(lab3, ["etcd-2"])
+    moved = move(lab3, ["etcd-2"], tmp_path)
+    moved.wait_healthy(["etcd-0", "etcd-1"])
+
+    assert_repaired(run(moved), "degraded", "write_new_address", "start_full_member", "disarm_nospace")
+    assert moved.etcdctl("etcd-2", "alarm list").stdout == ""
     assert member_ids(moved) == before
     assert_cluster_complete(moved, writes)
     assert_on_new_addresses(moved, lab3)

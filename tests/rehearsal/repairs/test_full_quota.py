@@ -29,7 +29,7 @@ def test_a_repair_is_resumed_while_a_full_member_is_stopped(labs: Labs) -> None:
     kill(lab, "--quota", "64MiB", after=At(step="raise_full_member_quota", change="StopEtcd"))
 
     done = run(lab)
-    assert_repaired(done, "unfinished", "start_full_member", "disarm_nospace")
+    assert_repaired(done, "unfinished", "start_members", "disarm_nospace")
     assert_never_forced(done)
     assert max(metric(lab, "etcd_mvcc_db_total_size_in_bytes")) < QUOTA / 4
     assert_quota(lab, RAISED)
