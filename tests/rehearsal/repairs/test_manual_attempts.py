@@ -9,7 +9,15 @@ from lab import Lab, writer
 from lab.load import Load, numbered_writes
 from lab.parallel import in_parallel
 from tests.rehearsal.helpers.following import ask, follow
-from tests.rehearsal.helpers.hazards import LOST, assert_never_forced, inventory_with_survivor, put, stop
+from tests.rehearsal.helpers.hazards import (
+    LOST,
+    assert_never_forced,
+    firewall,
+    inventory_with_survivor,
+    put,
+    remove_firewall,
+    stop,
+)
 from tests.rehearsal.helpers.interruptions import At, kill, paused
 from tests.rehearsal.helpers.runbook_runs import (
     Done,
@@ -67,7 +75,13 @@ def test_every_member_was_forced_and_one_takes_a_late_write(lab3: Lab, tmp_path:
     lab3.run("etcd-0", IN_CONF)
     put(lab3, "etcd-1", DROP_IN, "[Service]\nExecStart=\nExecStart=/usr/bin/etcd --force-new-cluster\n")
     lab3.run("etcd-2", "systemctl set-environment ETCD_FORCE_NEW_CLUSTER=true")
+    # A member calls its old peers while it replays its WAL, and exits if one of them has removed it already.
+    for host in lab3.hosts:
+        firewall(lab3, host.short)
     _start_alone(lab3, "etcd-0", "etcd-1", "etcd-2")
+    lab3.wait_healthy()
+    for host in lab3.hosts:
+        remove_firewall(lab3, host.short)
     writes += written(lab3, 5, ["etcd-1"])
 
     inventory = inventory_with_survivor(lab3, tmp_path / "inventory.yaml", "etcd-1")
