@@ -72,6 +72,11 @@ def write_bytes(parts: Iterable[bytes]) -> None:
         discard(sys.stdout)
         if not isinstance(error, BrokenPipeError):
             raise
+    except KeyboardInterrupt:
+        # Python flushes the buffer when it exits, and would wait for a reader that has paused, such as `less`.
+        with Path(os.devnull).open("wb") as nowhere:
+            os.dup2(nowhere.fileno(), sys.stdout.fileno())
+        raise
 
 
 def discard(stream: TextIO) -> None:
