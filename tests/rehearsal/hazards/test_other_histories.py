@@ -1,5 +1,6 @@
 """Hosts whose data belongs to another history: a new cluster under the old IDs, a manual force, or a copy."""
 
+import re
 import tarfile
 from pathlib import Path
 
@@ -157,10 +158,10 @@ def test_member_running_on_two_hosts_loses_no_write(lab3: Lab) -> None:
     start(lab3, lab3.hosts)
     wait.until(lambda: lab3.run("etcd-2", "pgrep -x etcd", check=False).returncode == 0, "etcd-2 runs", 30)
     done = run(lab3)
-    if done.failed_steps == {"same_data"}:  # etcd-0 has stopped serving since the survey, and the advice is to rerun.
-        assert (done.exit, done.summary["changes_made"]) == (6, 0), done.output
-        done = run(lab3)
-    if "cloned-member" in done.problems:
-        done = run(lab3, "--survivor", "etcd-1.example.com")
+    for _ in range(3):  # Each survey may find another one serving, so the operator follows each refusal.
+        if done.exit == 6:
+            assert done.summary["changes_made"] == 0, done.output
+            flags = re.findall(r"(?m)^ +pytest runbook/ .* --reports \S+(.*)$", done.output)[-1]
+            done = run(lab3, *flags.split())
     assert done.exit == 0, done.output
     assert_cluster_complete(lab3, writes)

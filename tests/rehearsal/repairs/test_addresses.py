@@ -5,7 +5,7 @@ from collections.abc import Sequence
 from dataclasses import replace
 from pathlib import Path
 
-from lab import Lab
+from lab import Lab, network, shell
 from tests.rehearsal.helpers.hazards import LOST, plans_start, reissue_certificates, start, stop
 from tests.rehearsal.helpers.interruptions import At, kill
 from tests.rehearsal.helpers.quotas import assert_repaired, out_of_space
@@ -107,7 +107,8 @@ def test_moved_members_that_the_quorum_needs_restart_one_at_a_time(lab3: Lab, tm
     moved = move(lab3, LOST, tmp_path)
     for name in LOST:
         reissue_certificates(moved, name)  # etcd accepts a peer only if its certificate has the source address.
-        moved.run(name, "echo 1 > /proc/sys/net/ipv4/ip_nonlocal_bind")
+        namespace = network.namespace(lab3.record, lab3.host(name))  # A host cannot write to its /proc/sys.
+        shell.run(["ip", "netns", "exec", namespace, "sh", "-c", "echo 1 > /proc/sys/net/ipv4/ip_nonlocal_bind"])
     start(moved, LOST)
     moved.wait_healthy(["etcd-0"], within=60)
 

@@ -6,6 +6,7 @@ from lab import checksums
 from requorum.inventory import load
 from tests.rehearsal.conftest import Labs
 from tests.rehearsal.helpers import runbook_runs as runs
+from tests.rehearsal.helpers.hazards import stop
 from tests.rehearsal.helpers.init_runs import init_and_follow, requorum
 
 
@@ -33,7 +34,7 @@ def test_init_writes_inventories_that_lead_to_the_right_verdict(labs: Labs, tmp_
     assert "plan" in checked.args
     assert "verdict   unproven" in checked.stdout, checked.stdout
 
-    lab.break_hosts(["etcd-0"], "stopped")
+    stop(lab, ["etcd-0"])
     before = lab.checksums()
     assert requorum(tmp_path, "init", *source, "-o", "stopped.yaml").returncode == 0
     assert checksums.changes(before, lab.checksums()) == []
