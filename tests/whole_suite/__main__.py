@@ -1,6 +1,7 @@
 """Print the state of the whole suite. Once it is complete, put the ledger aside, so that the next run begins anew."""
 
 import sys
+from pathlib import Path
 
 import pytest
 
@@ -18,23 +19,26 @@ class Collector:
         session.items.clear()  # pytest would list them.
 
 
-def main() -> int:
+def main(directory: Path, shipped: dict[str, list[str]]) -> int:
     collector = Collector()
-    code = pytest.main([str(ledger.PROJECT / "tests"), "--collect-only", "-qq"], plugins=[collector])
-    if code != pytest.ExitCode.OK:
+    code = pytest.main([str(directory), "--collect-only", "-qq"], plugins=[collector])
+    # pytest counts the tests only after the collector has taken them.
+    if code not in (pytest.ExitCode.OK, pytest.ExitCode.NO_TESTS_COLLECTED) or not collector.tests:
         print("Some tests could not be collected, so the state of the suite is unknown.")
         return 1
 
     results = ledger.read_results(collector.tests)
-    summary = summarize([test.nodeid for test in collector.tests], results, read_shipped_steps())
+    summary = summarize([test.nodeid for test in collector.tests], results, shipped)
     print("\n".join(summary.lines))
     if not summary.is_complete:
         print(f"The suite is NOT complete. `tox -e all` continues it. To begin anew, delete {ledger.FILE}.")
         return 1
     finished = ledger.FILE.replace(ledger.FILE.with_stem(f"{ledger.FILE.stem}-finished"))
     print(f"The suite is complete. Its results are in {finished}.")
+    if any(result.outcome == "skipped" for result in results.values()):
+        print(f"To run only the skipped tests again, rename that file to {ledger.FILE.name}.")
     return 0
 
 
 if __name__ == "__main__":
-    sys.exit(main())
+    sys.exit(main(ledger.PROJECT / "tests", read_shipped_steps()))

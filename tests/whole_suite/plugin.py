@@ -21,12 +21,15 @@ class Recorder:
     def __init__(self, minutes: float) -> None:
         self.deadline = time.monotonic() + 60 * minutes
         self.commit = _read_commit()
+        self.sources: dict[str, str] = {}
         self.began = datetime.now(UTC)
         self.reports: list[pytest.TestReport] = []
         self.coverage = coverage.Coverage()
 
     @pytest.hookimpl(trylast=True)
     def pytest_collection_modifyitems(self, config: pytest.Config, items: list[pytest.Item]) -> None:
+        # The files may be edited while the run goes on, but it keeps the code that it has collected.
+        self.sources = {test.nodeid: ledger.hash_source(test) for test in items}
         results = ledger.read_results(items)
         passed = {name for name, result in results.items() if result.outcome == "passed"}
         config.hook.pytest_deselected(items=[test for test in items if test.nodeid in passed])
@@ -46,7 +49,7 @@ class Recorder:
         self.reports.append(report)
         if report.when == "call":
             self.coverage = coverage.measure(_find_directories(item), self.began)
-        elif report.when == "teardown":
+        elif report.when == "teardown" and self._has_outcome():
             ledger.append(self._summarize(item))
         return report
 
@@ -60,13 +63,17 @@ class Recorder:
         if session.exitstatus == pytest.ExitCode.NO_TESTS_COLLECTED:
             session.exitstatus = pytest.ExitCode.OK
 
+    def _has_outcome(self) -> bool:
+        """With `--setup-only` or `--setup-plan`, a test's fixtures pass although the test is never called."""
+        return any(report.when == "call" or not report.passed for report in self.reports)
+
     def _summarize(self, test: pytest.Item) -> ledger.Result:
         failed = [report for report in self.reports if report.failed]
         skipped = [report for report in self.reports if report.skipped]
         decisive = (failed + skipped + self.reports)[0]
         return ledger.Result(
             test=test.nodeid,
-            source=ledger.hash_source(test),
+            source=self.sources[test.nodeid],
             outcome=decisive.outcome,
             reason=_find_reason(decisive),
             seconds=round(sum(report.duration for report in self.reports), 2),

@@ -28,18 +28,19 @@ def summarize(tests: list[str], results: dict[str, Result], shipped: dict[str, l
     pending = [test for test in tests if test not in results]
     unentered = _find_unentered_steps(results, shipped)
 
-    lines = [
-        f"Of {len(tests)} tests, {outcomes['passed']} passed, {outcomes['failed']} failed, "
-        f"{outcomes['skipped']} were skipped, and {len(pending)} have not run."
-    ]
-    if results:
-        lines.append(_describe_sittings(list(results.values())))
+    lines = []
     for outcome in ("failed", "skipped"):
         named = [f"{result.test}: {result.reason}" for result in results.values() if result.outcome == outcome]
         lines += _list_under(f"{outcome.capitalize()}:", named)
     pending_of_file = Counter(test.partition("::")[0] for test in pending)
     lines += _list_under("Not run:", [f"{count} in {file}" for file, count in pending_of_file.items()])
     lines += _list_under("No passed test has entered these steps:", unentered) or ["Every shipped step was entered."]
+    lines.append(
+        f"Of {len(tests)} tests, {outcomes['passed']} passed, {outcomes['failed']} failed, "
+        f"{outcomes['skipped']} were skipped, and {len(pending)} have not run."
+    )
+    if results:
+        lines.append(_describe_sittings(list(results.values())))
     return Summary(lines, is_complete=not (pending or outcomes["failed"] or unentered))
 
 

@@ -17,9 +17,7 @@ SHIPPED = {"runbook": ["10 verdict", "30 fence"], "runbook/statefulset": ["10 ve
 ON_HOSTS, IN_PODS = SHIPPED.values()
 
 
-def run_sitting(directory, source, minutes=""):
-    """Run these tests with the ledger, and return the exit code and the names of those that ran."""
-    (directory / "test_some.py").write_text(f"import os, pytest\n{source}")
+def run_python(directory, *arguments, minutes=""):
     variables = {
         "PYTHONPATH": str(PROJECT),
         "PYTHONDONTWRITEBYTECODE": "1",
@@ -27,10 +25,17 @@ def run_sitting(directory, source, minutes=""):
         "REQUORUM_LEDGER": str(directory / "suite.jsonl"),
         "REQUORUM_MINUTES": minutes,
     }
-    command = [sys.executable, "-u", "-m", "pytest", "-p", "tests.whole_suite.plugin", "-v", "--tb=no", "-rN"]
-    done = subprocess.run(
+    command = [sys.executable, "-u", *arguments]
+    return subprocess.run(
         command, cwd=directory, env=os.environ | variables, capture_output=True, text=True, timeout=60, check=False
     )
+
+
+def run_sitting(directory, source, *options, minutes=""):
+    """Run these tests with the ledger, and return the exit code and the names of those that ran."""
+    (directory / "test_some.py").write_text(f"import os, pytest\n{source}")
+    arguments = ["-m", "pytest", "-p", "tests.whole_suite.plugin", "-v", "--tb=no", "-rN", *options]
+    done = run_python(directory, *arguments, minutes=minutes)
     lines = [line for line in done.stdout.splitlines() if line.startswith("test_some.py::test_")]
     return done.returncode, sorted({line.split()[0].partition("::test_")[2] for line in lines})
 
@@ -55,6 +60,29 @@ def test_a_later_sitting_runs_only_what_has_not_passed(tmp_path):
 
     edited = source.replace("def test_good(): pass", "def test_good(): assert False")
     assert run_sitting(tmp_path, edited) == (1, ["good"])
+
+
+@pytest.mark.always
+def test_only_the_code_that_has_run_counts_as_passed(tmp_path):
+    editing = "def test_editing(): os.system('sed -i /^def.test_later/s/pass/fail/ test_some.py')\n"
+    source = editing + "def test_later(): pass\n"
+    run_sitting(tmp_path, source, "--setup-plan")
+    assert run_sitting(tmp_path, source) == (0, ["editing", "later"])
+    assert run_sitting(tmp_path, editing + "def test_later(): fail\n") == (1, ["later"])
+
+
+@pytest.mark.always
+def test_the_summary_succeeds_only_once_for_a_complete_run(tmp_path):
+    summary = "import pathlib, sys; from tests.whole_suite.__main__ import main; sys.exit(main(pathlib.Path(), {}))"
+    source = "def test_first(): pass\ndef test_second(): pass\n"
+    run_sitting(tmp_path, source, "-k", "first")
+    partial = run_python(tmp_path, "-c", summary)
+    assert (partial.returncode, "1 have not run" in partial.stdout) == (1, True), partial.stdout
+
+    run_sitting(tmp_path, source)
+    assert run_python(tmp_path, "-c", summary).returncode == 0
+    assert (tmp_path / "suite-finished.jsonl").exists()
+    assert run_python(tmp_path, "-c", summary).returncode == 1
 
 
 def result(test, outcome="passed", entered=()):
