@@ -218,11 +218,10 @@ class AssembleFile(ScriptChange):
         path: str,
         parts: Sequence[Span | str],
         texts: Mapping[str, str],
-        generated: Mapping[str, str] | None = None,
+        generated: Mapping[str, str],
         **access: str,
     ) -> AssembleFile:
         """Return the change for parts whose ranges count the characters of `texts` and `generated`."""
-        generated = generated or {}
         texts = {**texts, **generated}
 
         def in_bytes(span: Span) -> Span:

@@ -224,7 +224,7 @@ def force_changes(facts: HostFacts, service: str) -> list[Change]:
             if f"{path}/".startswith(f"{source.rstrip('/')}/")
         ]
         access = {"like": path, "reader": "root", "reader_of": "/"}
-        copies.append(AssembleFile.of(facts.name, FORCE_CONFIG, _forced_copy(conf, path), conf.texts, **access))
+        copies.append(AssembleFile.of(facts.name, FORCE_CONFIG, _forced_copy(conf, path), conf.texts, {}, **access))
     elif FORCE_FLAG in launch.flags and not is_true(conf.get(FORCE_FLAG)):  # a repair removes one that is true
         raise ConfigError(f"{conf.locate(FORCE_FLAG)} would override the variable with which Requorum forces etcd.")
     override = {

@@ -61,7 +61,7 @@ def copy_of(original: Path, text: str) -> AssembleFile:
     path, at = str(original), text.index("false")
     parts: list[Span | str] = [Span(path, 0, at), "true", Span(path, at + len("false"), len(text))]
     copy = str(original.parent / "copies" / "1.yml")
-    return AssembleFile.of("host", copy, parts, {path: text}, like=path, reader_of=str(original.parent))
+    return AssembleFile.of("host", copy, parts, {path: text}, {}, like=path, reader_of=str(original.parent))
 
 
 def test_a_copy_is_assembled_on_the_host_and_is_as_private_as_the_original(tmp_path: Path) -> None:
