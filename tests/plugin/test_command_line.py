@@ -272,11 +272,13 @@ def test_collect_only_may_list_a_subset(good: str, reports: Path, path: str, arg
 
 
 def test_an_unreadable_inventory_is_reported(tmp_path: Path) -> None:
-    if os.geteuid() == 0:
-        pytest.skip("root may read every file")
     file = tmp_path / "prod.yaml"
     file.write_text(GOOD)
     file.chmod(0)
+    if os.access(file, os.R_OK):
+        pytest.skip(
+            "root may read every file, unless `setpriv --bounding-set -dac_override,-dac_read_search` runs pytest"
+        )
     run(RUNBOOK, f"--inventory={file}").assert_output(USAGE, "permission denied", "change its permissions")
 
 
