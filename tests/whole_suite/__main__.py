@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from tests.whole_suite import ledger
-lazy from tests.whole_suite.summary import read_shipped_steps, summarize
+from tests.whole_suite.summary import read_shipped_steps, summarize
 
 
 class Collector:
@@ -21,7 +21,8 @@ class Collector:
 
 def main(directory: Path, shipped: dict[str, list[str]]) -> int:
     collector = Collector()
-    code = pytest.main([str(directory), "--collect-only", "-qq"], plugins=[collector])
+    quiet = ["-qq", "-W", "ignore::pytest.PytestAssertRewriteWarning"]  # Reading the steps has imported some modules.
+    code = pytest.main([str(directory), "--collect-only", *quiet], plugins=[collector])
     # pytest counts the tests only after the collector has taken them.
     if code not in (pytest.ExitCode.OK, pytest.ExitCode.NO_TESTS_COLLECTED) or not collector.tests:
         print("Some tests could not be collected, so the state of the suite is unknown.")
