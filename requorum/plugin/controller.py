@@ -330,8 +330,8 @@ class Controller(StepRunner):
         run = self.run
         try:
             own = settle_copies(run.folder, run.inventory)
-            has_acted = run.diagnosis is not None and run.acts  # The survey may have failed.
-            if not (run.lock and has_acted and run.request.restore):
+            acts = run.diagnosis is not None and run.acts  # The survey may have failed.
+            if not (run.lock and acts and run.request.restore):
                 return own
             # The restore may have read the copies of a killed run, which were spared for it.
             return "\n".join(filter(None, [own, encrypt_leftovers(run.folder.parent, run.inventory, has_lock=True)]))

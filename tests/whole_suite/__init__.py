@@ -1,1 +1,1 @@
-"""Run every test once, over as many sittings as it takes. `tox -e all` uses this package."""
+"""Run every test once, and continue after an interruption. `tox -e all` uses this package."""

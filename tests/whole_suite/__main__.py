@@ -23,7 +23,7 @@ def main(directory: Path, shipped: dict[str, list[str]]) -> int:
     collector = Collector()
     quiet = ["-qq", "-W", "ignore::pytest.PytestAssertRewriteWarning"]  # Reading the steps has imported some modules.
     code = pytest.main([str(directory), "--collect-only", *quiet], plugins=[collector])
-    # pytest counts the tests only after the collector has taken them.
+    # The collector has emptied the list of tests, so pytest reports that it has collected none.
     if code not in (pytest.ExitCode.OK, pytest.ExitCode.NO_TESTS_COLLECTED) or not collector.tests:
         print("Some tests could not be collected, so the state of the suite is unknown.")
         return 1

@@ -59,7 +59,7 @@ class Recorder:
             print(f"\n{report.nodeid}\n{report.longreprtext}\n{report.capstdout}", flush=True)
 
     def pytest_sessionfinish(self, session: pytest.Session) -> None:
-        """It is no failure if an earlier sitting has left nothing to do. The summary judges the whole."""
+        """Succeed if every selected test has passed already. The summary decides whether the suite is complete."""
         if session.exitstatus == pytest.ExitCode.NO_TESTS_COLLECTED:
             session.exitstatus = pytest.ExitCode.OK
 

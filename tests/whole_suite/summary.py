@@ -40,7 +40,7 @@ def summarize(tests: list[str], results: dict[str, Result], shipped: dict[str, l
         f"{outcomes['skipped']} were skipped, and {len(pending)} have not run."
     )
     if results:
-        lines.append(_describe_sittings(list(results.values())))
+        lines.append(_describe_time_and_commits(list(results.values())))
     return Summary(lines, is_complete=not (pending or outcomes["failed"] or unentered))
 
 
@@ -58,7 +58,7 @@ def _find_directory(entered: set[str], shipped: dict[str, list[str]]) -> str:
     return max(shipped, key=lambda directory: len(entered.intersection(shipped[directory])))
 
 
-def _describe_sittings(results: list[Result]) -> str:
+def _describe_time_and_commits(results: list[Result]) -> str:
     minutes = sum(result.seconds for result in results) / 60
     commits = {result.commit for result in results}
     where = f"commit {min(commits)}" if len(commits) == 1 else f"{len(commits)} different commits"

@@ -205,9 +205,10 @@ class AssembleFile(ScriptChange):
     reader_of: str = ""
     """If given, the new file's directory is closed to all but root and the reader."""
     generated: Mapping[str, str] = field(default_factory=dict, repr=False, compare=False)
-    """The text of the generated files, by path. Their ranges are sent, whereas the host reads the others itself.
+    """The surveyed text of the units that Quadlet has generated, by path.
 
-    Quadlet writes its unit again at each reload, and may then put the same options in another order.
+    Quadlet may reorder a unit's options at each reload, so the host cannot cut these parts from its own file.
+    They are sent with the script instead.
     """
     can_share_command = True
 

@@ -34,7 +34,8 @@ def copy_data_without_quorum(executor: Executor, host: Host, cluster: Cluster) -
         copy_data(executor, host, cluster)
     except ChangeStoppedError as stopped:
         if isinstance(stopped.__cause__, RemoteError):
-            raise  # etcd is not the cause. If another run has taken the lock, that one has restored the quorum.
+            # The connection or the host's lock was lost. If etcd serves now, another run may have recovered it.
+            raise
         with suppress(RemoteError):  # The failure itself matters more.
             if not host.etcd.surveyed.api.is_healthy and host.etcd.read_facts("api").api.is_healthy:
                 require(check_quorum_still_lost(cluster, "The data could not be copied, and etcd serves again."))

@@ -31,7 +31,7 @@ def run_python(directory, *arguments, minutes=""):
     )
 
 
-def run_sitting(directory, source, *options, minutes=""):
+def run_suite(directory, source, *options, minutes=""):
     """Run these tests with the ledger, and return the exit code and the names of those that ran."""
     (directory / "test_some.py").write_text(f"import os, pytest\n{source}")
     arguments = ["-m", "pytest", "-p", "tests.whole_suite.plugin", "-v", "--tb=no", "-rN", *options]
@@ -41,7 +41,7 @@ def run_sitting(directory, source, *options, minutes=""):
 
 
 @pytest.mark.always
-def test_a_later_sitting_runs_only_what_has_not_passed(tmp_path):
+def test_a_second_call_runs_only_what_has_not_passed(tmp_path):
     good = "def test_good(): pass\n"
     broken = "def test_broken(): assert os.path.exists('repaired')\n"
     killed = "def test_killed(): os.path.exists('repaired') or os._exit(9)\n"
@@ -49,37 +49,37 @@ def test_a_later_sitting_runs_only_what_has_not_passed(tmp_path):
         "@pytest.fixture\ndef lab():\n    yield\n    assert os.path.exists('repaired')\ndef test_unclean(lab): pass\n"
     )
     source = good + broken + unclean + killed
-    assert run_sitting(tmp_path, source, minutes="0") == (0, [])
-    assert run_sitting(tmp_path, source) == (9, ["broken", "good", "killed", "unclean"])
+    assert run_suite(tmp_path, source, minutes="0") == (0, [])
+    assert run_suite(tmp_path, source) == (9, ["broken", "good", "killed", "unclean"])
 
     with (tmp_path / "suite.jsonl").open("a") as ledger:
         ledger.write('\n{"test": "test_some.py::test_kil')
     (tmp_path / "repaired").touch()
-    assert run_sitting(tmp_path, source) == (0, ["broken", "killed", "unclean"])
-    assert run_sitting(tmp_path, source) == (0, [])
+    assert run_suite(tmp_path, source) == (0, ["broken", "killed", "unclean"])
+    assert run_suite(tmp_path, source) == (0, [])
 
     edited = source.replace("def test_good(): pass", "def test_good(): assert False")
-    assert run_sitting(tmp_path, edited) == (1, ["good"])
+    assert run_suite(tmp_path, edited) == (1, ["good"])
 
 
 @pytest.mark.always
 def test_only_the_code_that_has_run_counts_as_passed(tmp_path):
     editing = "def test_editing(): os.system('sed -i /^def.test_later/s/pass/fail/ test_some.py')\n"
     source = editing + "def test_later(): pass\n"
-    run_sitting(tmp_path, source, "--setup-plan")
-    assert run_sitting(tmp_path, source) == (0, ["editing", "later"])
-    assert run_sitting(tmp_path, editing + "def test_later(): fail\n") == (1, ["later"])
+    run_suite(tmp_path, source, "--setup-plan")
+    assert run_suite(tmp_path, source) == (0, ["editing", "later"])
+    assert run_suite(tmp_path, editing + "def test_later(): fail\n") == (1, ["later"])
 
 
 @pytest.mark.always
 def test_the_summary_succeeds_only_once_for_a_complete_run(tmp_path):
     summary = "import pathlib, sys; from tests.whole_suite.__main__ import main; sys.exit(main(pathlib.Path(), {}))"
     source = "def test_first(): pass\ndef test_second(): pass\n"
-    run_sitting(tmp_path, source, "-k", "first")
+    run_suite(tmp_path, source, "-k", "first")
     partial = run_python(tmp_path, "-c", summary)
     assert (partial.returncode, "1 have not run" in partial.stdout) == (1, True), partial.stdout
 
-    run_sitting(tmp_path, source)
+    run_suite(tmp_path, source)
     assert run_python(tmp_path, "-c", summary).returncode == 0
     assert (tmp_path / "suite-finished.jsonl").exists()
     assert run_python(tmp_path, "-c", summary).returncode == 1
