@@ -8,6 +8,8 @@ from typing import TYPE_CHECKING
 import pytest
 
 from requorum.common.imports import quick_imports
+lazy from requorum.plugin.cluster import cluster_of
+lazy from requorum.plugin.state import current_run
 
 with quick_imports():
     import requorum.plugin.hooks  # noqa: F401
@@ -21,10 +23,6 @@ pytest_plugins = ("requorum.plugin.hooks",)
 @pytest.fixture
 def host(request: pytest.FixtureRequest, target: str) -> TestinfraHost:
     """Return the step's host, or its member's pod, as a testinfra host."""
-    # These are imported late, so that a wrong command line or inventory does not wait for them.
-    from requorum.plugin.cluster import cluster_of
-    from requorum.plugin.state import current_run
-
     run = current_run(request.config)
     made: TestinfraHost = cluster_of(run).host_type(run, target)
     return made

@@ -14,6 +14,17 @@ from requorum.cli.json_output import Document, add_option
 from requorum.cli.parser import INTERRUPTED, USAGE_ERROR, Parser, path_argument
 from requorum.common import invocation
 from requorum.common.parsing.location import S3Url
+lazy from requorum.audit.journal.file import JournalError
+lazy from requorum.audit.progress_display import ProgressDisplay
+lazy from requorum.common.text import plural, size
+lazy from requorum.offline.backups.catalog import backups_location
+lazy from requorum.offline.backups.encryption import IdentityError, parse_recipients
+lazy from requorum.offline.backups.retention import Retention
+lazy from requorum.plugin import signals
+lazy from requorum.plugin.output.layout import LABEL_WIDTH, labelled
+lazy from requorum.remote import LocalDiskFullError
+lazy from requorum.remote.control_lock import LockedError
+lazy from requorum.run.backup.procedure import NoBackupError, take_backup
 
 if TYPE_CHECKING:
     from requorum.inventory import Inventory
@@ -97,8 +108,6 @@ def run(args: argparse.Namespace) -> int:
 
 
 def _figures(document: Document) -> tuple[str, ...]:
-    from requorum.common.text import size
-
     if not (manifest := document.get("manifest")):
         return ()
     stored = sum(file["size"] for file in manifest["files"].values())
@@ -123,16 +132,6 @@ def _run_one(args: argparse.Namespace, inventory: Inventory) -> int:
 
 
 def _back_up(inventory: Inventory, args: argparse.Namespace, document: Document) -> int:
-    from requorum.audit.journal.file import JournalError
-    from requorum.audit.progress_display import ProgressDisplay
-    from requorum.offline.backups.catalog import backups_location
-    from requorum.offline.backups.encryption import IdentityError, parse_recipients
-    from requorum.offline.backups.retention import Retention
-    from requorum.plugin import signals
-    from requorum.remote import LocalDiskFullError
-    from requorum.remote.control_lock import LockedError
-    from requorum.run.backup.procedure import NoBackupError, take_backup
-
     location = args.to.absolute() if isinstance(args.to, Path) else args.to or backups_location(inventory.backup.to)
     keep = Retention(args.keep, args.keep_daily, args.keep_weekly, args.keep_monthly)
     signals.install_handlers()
@@ -178,9 +177,6 @@ def _describe(outcome: Outcome) -> Document:
 
 
 def _show(outcome: Outcome) -> None:
-    from requorum.common.text import plural, size
-    from requorum.plugin.output.layout import LABEL_WIDTH, labelled
-
     manifest = outcome.backup.manifest
     configurations = sum(name.endswith("-config.tar.gz") for name in manifest.contents)
     hosts = configurations + len(manifest.missing)

@@ -9,6 +9,12 @@ from requorum.cli.parser import path_argument
 from requorum.common import invocation
 from requorum.common.parsing.location import Location, describe_mistaken_remote, is_url, parse_location
 from requorum.common.request import Request
+lazy from requorum.common.text import visible
+lazy from requorum.inventory import InventoryError, find_misplaced, load
+lazy from requorum.plugin.output.layout import labelled, sentence
+lazy from requorum.remote import credentials
+lazy from requorum.remote.etcd_login import collect_passwords
+lazy from requorum.remote.prepare import prepare_logins
 
 if TYPE_CHECKING:
     from requorum.inventory import Inventory
@@ -23,11 +29,6 @@ def load_cluster(
 
     `instead` says what to do with an inventory that is of none of these kinds.
     """
-    from requorum.inventory import InventoryError, find_misplaced, load
-    from requorum.remote import credentials
-    from requorum.remote.etcd_login import collect_passwords
-    from requorum.remote.prepare import prepare_logins
-
     require_inventory(args)
     if len(args.inventory) > 1:
         args.parser.error(f"A {noun} is of one cluster. Run the command once for each inventory.")
@@ -68,9 +69,6 @@ def remember_request(args: argparse.Namespace) -> None:
 
 def warn(label: str, *messages: str) -> None:
     """Print labelled sentences to standard error."""
-    from requorum.common.text import visible
-    from requorum.plugin.output.layout import labelled, sentence
-
     sys.stderr.write(visible(labelled(label, *map(sentence, messages))) + "\n")
 
 

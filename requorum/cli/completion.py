@@ -4,6 +4,8 @@ import argparse
 import sys
 from collections.abc import Iterator
 
+lazy import shtab
+
 from requorum.cli.explain import read_explanations, read_verdicts
 from requorum.cli.parser import Parser
 
@@ -23,8 +25,6 @@ def add_arguments(parser: Parser) -> None:
 
 def run(args: argparse.Namespace) -> int:
     """Print the script. An option whose value is called FILE or DIR completes such names."""
-    import shtab
-
     paths = dict.fromkeys(("FILE", "SNAPSHOT", "PATH", "OLD", "NEW"), shtab.FILE) | {"DIR": shtab.DIRECTORY}
     for action in _actions(args.root_parser):
         if action.metavar in paths:

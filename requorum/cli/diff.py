@@ -12,10 +12,13 @@ from requorum.cli.json_output import Document, add_option
 from requorum.cli.parser import TROUBLE, Parser, identities_of, path_argument
 from requorum.cli.reading import PATH_HELP, report_doubts, run_guarded, showing_progress
 from requorum.common.parsing.utf8 import escape
+lazy from requorum.common.text import plural
+lazy from requorum.offline.salvage.reading.difference import KINDS, describe, find_differences
+lazy from requorum.offline.salvage.reading.pairing import Side
+lazy from requorum.offline.salvage.reading.source import open_source
 
 if TYPE_CHECKING:
     from requorum.offline.salvage.reading.difference import Group
-    from requorum.offline.salvage.reading.pairing import Side
 
 SUMMARY = "list the keys that differ between two snapshots"
 USAGE = "%(prog)s OLD NEW [--prefix PREFIX] [--all] [options]"
@@ -54,11 +57,6 @@ def run(args: argparse.Namespace) -> int:
 
 
 def _diff(args: argparse.Namespace) -> int:
-    from requorum.common.text import plural
-    from requorum.offline.salvage.reading.difference import describe, find_differences
-    from requorum.offline.salvage.reading.pairing import Side
-    from requorum.offline.salvage.reading.source import open_source
-
     prefix = os.fsencode(args.prefix)
     sides = {}
     with showing_progress(), ExitStack() as files:
@@ -81,8 +79,6 @@ def _diff(args: argparse.Namespace) -> int:
 
 
 def _as_json(sides: dict[str, Side], groups: list[Group]) -> Document:
-    from requorum.offline.salvage.reading.difference import KINDS
-
     document: Document = {
         name: {
             "path": side.source.label,

@@ -18,6 +18,10 @@ from requorum.cli import json_output
 from requorum.cli.parser import Parser
 from requorum.common import bundle
 from requorum.common.parsing.utf8 import printable
+lazy from requorum.cli.log_input import LogError, read_blocks
+lazy from requorum.offline.logs import wording
+lazy from requorum.offline.logs.scan import scan
+lazy from requorum.offline.logs.situations import PLAN, SITUATIONS
 
 if TYPE_CHECKING:
     from requorum.offline.logs.scan import Finding
@@ -116,8 +120,6 @@ def run(args: argparse.Namespace) -> int:
 
 
 def _explain_message(args: argparse.Namespace, words: list[str], codes: list[str], known: dict[str, str]) -> int:
-    from requorum.offline.logs.scan import scan
-
     message = " ".join(" ".join(words).split())
     # Line breaks separate the lines of a pasted log, but a terminal may also have put one into a message.
     # A word such as "panic" counts only with its colon.
@@ -129,10 +131,6 @@ def _explain_message(args: argparse.Namespace, words: list[str], codes: list[str
 
 def _explain_files(args: argparse.Namespace, paths: list[str]) -> int:
     """Explain some logs. Each is judged by itself, because one member's start does not end another's fault."""
-    from requorum.cli.log_input import LogError, read_blocks
-    from requorum.offline.logs.scan import scan
-    from requorum.offline.logs.situations import SITUATIONS
-
     findings = []
     for path in paths:
         name = printable(path)
@@ -152,9 +150,6 @@ def _explain_files(args: argparse.Namespace, paths: list[str]) -> int:
 
 def _explain_input(args: argparse.Namespace, known: dict[str, str], *, is_requested: bool) -> int:
     """Explain the log on standard input, or list the codes if there is none."""
-    from requorum.cli.log_input import LogError, read_blocks
-    from requorum.offline.logs.scan import scan
-
     first = b""
     try:
         if sys.stdin is not None and (is_requested or not sys.stdin.isatty()):
@@ -200,9 +195,6 @@ def _describe_code(code: str, known: dict[str, str]) -> json_output.Document:
 
 
 def _show_findings(args: argparse.Namespace, findings: list[Finding]) -> int:
-    from requorum.offline.logs import wording
-    from requorum.offline.logs.situations import PLAN
-
     show(wording.describe_findings(findings))
     current = [finding for finding in findings if not finding.has_ended]
     args.document["past"] = [_describe_finding(finding) for finding in findings if finding.has_ended]
@@ -216,8 +208,6 @@ def _show_findings(args: argparse.Namespace, findings: list[Finding]) -> int:
 
 
 def _describe_finding(finding: Finding) -> json_output.Document:
-    from requorum.offline.logs import wording
-
     situation = finding.situation
     return {
         "name": situation.name,

@@ -6,6 +6,7 @@ import shutil
 import sys
 from pathlib import Path
 from typing import TYPE_CHECKING
+lazy import tarfile
 
 from requorum.cli.cluster import FAILED, warn
 from requorum.cli.parser import Parser
@@ -13,6 +14,12 @@ from requorum.common.host_names import expand_host
 from requorum.common.parsing.backup_names import ENCRYPTED, MANIFEST, SNAPSHOT
 from requorum.common.parsing.identity import parse_identity_paths
 from requorum.common.parsing.location import parse_location
+lazy from requorum.hosts.procedures.restore.configuration import write_for_host
+lazy from requorum.offline.backups.catalog import open_folder
+lazy from requorum.offline.backups.format import SavedFile, config_archive
+lazy from requorum.offline.backups.plain_copy import copy_from_backup, load_backup, reading
+lazy from requorum.offline.backups.snapshot_file import SnapshotError
+lazy from requorum.remote import LocalDiskFullError, temp_directory
 
 if TYPE_CHECKING:
     from requorum.offline.backups.format import Backup
@@ -41,11 +48,6 @@ def add_arguments(parser: Parser) -> None:
 
 
 def run(args: argparse.Namespace) -> int:
-    from requorum.offline.backups.catalog import open_folder
-    from requorum.offline.backups.plain_copy import load_backup, reading
-    from requorum.offline.backups.snapshot_file import SnapshotError
-    from requorum.remote import LocalDiskFullError
-
     try:
         location, identities = parse_location(args.backup), parse_identity_paths(args.identity)
     except ValueError as error:
@@ -71,13 +73,6 @@ def run(args: argparse.Namespace) -> int:
 
 
 def _extract(args: argparse.Namespace, backup: Backup, identities: tuple[Path, ...]) -> int:
-    import tarfile
-
-    from requorum.hosts.procedures.restore.configuration import write_for_host
-    from requorum.offline.backups.format import SavedFile, config_archive
-    from requorum.offline.backups.plain_copy import copy_from_backup
-    from requorum.remote import temp_directory
-
     contents = backup.manifest.contents
     if args.file is None:
         suffix = config_archive("")

@@ -12,15 +12,27 @@ from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, cast
 
+lazy import pytest
+
 from requorum.cli import results
 from requorum.cli.cluster import FAILED, count_of, load_cluster, remember_request, require_inventory, warn
 from requorum.cli.json_output import Document
 from requorum.cli.parser import USAGE_ERROR, Parser, metrics_file, path_argument
+lazy from requorum.audit.integrity.seal import REPORT
+lazy from requorum.cli import metrics
+lazy from requorum.inventory import InventoryError, find_misplaced
+lazy from requorum.plugin import signals
+lazy from requorum.plugin.fleet.entries import Entry, Findings, read_entries
+lazy from requorum.plugin.fleet.leader import Leader, hand_back, worst_of
+lazy from requorum.plugin.fleet.output import result_of
+lazy from requorum.plugin.output.layout import table
+lazy from requorum.remote import credentials
+lazy from requorum.remote.credentials import CredentialsError
+lazy from requorum.remote.prepare import prepare_logins
 lazy from requorum.run.copies import encrypt_leftovers
 
 if TYPE_CHECKING:
     from requorum.inventory import Inventory
-    from requorum.plugin.fleet.entries import Entry
 
 FORKS = 4
 """Fewer than for checks, because each job holds a whole snapshot on this machine."""
@@ -68,11 +80,10 @@ def run(args: argparse.Namespace, task: Task) -> int:
     try:
         code = _run_several(args, task, entries) if is_fleet(args) else _run_one(args, task, entries)
     finally:
-        if args.prometheus:
-            from requorum.cli import metrics
-
-            if not metrics.publish(args.prometheus, entries, args.inventory, metrics.SAMPLERS[task.noun]):
-                code = code or FAILED
+        if args.prometheus and not metrics.publish(
+            args.prometheus, entries, args.inventory, metrics.SAMPLERS[task.noun]
+        ):
+            code = code or FAILED
     return code
 
 
@@ -82,8 +93,6 @@ def _run_one(args: argparse.Namespace, task: Task, entries: list[Entry]) -> int:
         return USAGE_ERROR
     if not args.prometheus:
         return _run_task(args, task, inventory)  # An entry would need pytest, which is slow to import.
-    from requorum.plugin.fleet.entries import Entry, Findings
-
     entry = Entry(str(args.inventory[0]), inventory, findings=Findings(document=args.document))
     entries.append(entry)
     entry.exit = _run_task(args, task, inventory)
@@ -100,12 +109,6 @@ def _run_task(args: argparse.Namespace, task: Task, inventory: Inventory) -> int
 
 
 def _run_several(args: argparse.Namespace, task: Task, entries: list[Entry]) -> int:
-    import pytest
-
-    from requorum.plugin.fleet.leader import Leader, worst_of
-    from requorum.plugin.output.layout import table
-    from requorum.remote.credentials import CredentialsError
-
     args.document["clusters"] = []
     try:
         _prepare(args, task, entries)
@@ -128,11 +131,6 @@ def _run_several(args: argparse.Namespace, task: Task, entries: list[Entry]) -> 
 
 def _prepare(args: argparse.Namespace, task: Task, entries: list[Entry]) -> None:
     """Read the inventories into `entries`, and ask once for what their logins need. Raises CredentialsError."""
-    from requorum.inventory import InventoryError, find_misplaced
-    from requorum.plugin.fleet.entries import Findings, read_entries
-    from requorum.remote import credentials
-    from requorum.remote.prepare import prepare_logins
-
     credentials.collect()  # before any child process can inherit a password
     entries += read_entries([str(path) for path in args.inventory], Path())
     hosts = []
@@ -154,11 +152,6 @@ def _prepare(args: argparse.Namespace, task: Task, entries: list[Entry]) -> None
 
 def _run_in_child(args: argparse.Namespace, task: Task, entry: Entry, folder: Path) -> int:
     """Go on as a command that was given only this inventory."""
-    from requorum.audit.integrity.seal import REPORT
-    from requorum.plugin import signals
-    from requorum.plugin.fleet.entries import Findings
-    from requorum.plugin.fleet.leader import hand_back
-
     args.inventory = [Path(entry.path)]
     args.document = {}
     remember_request(args)
@@ -173,8 +166,6 @@ def _run_in_child(args: argparse.Namespace, task: Task, entry: Entry, folder: Pa
 
 def _row(task: Task, entry: Entry) -> Sequence[str]:
     """Return a cluster's row. Its last cell, which has no heading, says why it has failed or was skipped."""
-    from requorum.plugin.fleet.output import result_of
-
     document = entry.findings.document
     figures = task.figures(document) or ("-",) * len(task.columns)
     remark = document["message"] if entry.exit == _NOT_APPLICABLE else ", ".join(document.get("codes", ()))

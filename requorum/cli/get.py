@@ -12,9 +12,14 @@ from requorum.cli.parser import USAGE_ERROR, Parser, identities_of, path_argumen
 from requorum.cli.reading import PATH_HELP, report_doubts, run_guarded, showing_progress
 from requorum.common.parsing.utf8 import escape
 from requorum.etcd.config.values import FALSE_SPELLINGS, is_true
+lazy from requorum.cli.get_output import print_keys
+lazy from requorum.common.text import abridge
+lazy from requorum.etcd.storage.mvcc import KeyRange
+lazy from requorum.offline.salvage.reading.past import Past
+lazy from requorum.offline.salvage.reading.selection import Selection
+lazy from requorum.offline.salvage.reading.source import open_source
 
 if TYPE_CHECKING:
-    from requorum.etcd.storage.mvcc import KeyRange
     from requorum.offline.salvage.reading.wal_changes import WalChanges
 
 SUMMARY = "print keys from a data directory or a snapshot"
@@ -105,8 +110,6 @@ def _require_valid_options(args: argparse.Namespace) -> None:
 
 
 def _range_of(args: argparse.Namespace) -> KeyRange:
-    from requorum.etcd.storage.mvcc import KeyRange
-
     key = os.fsencode(args.key)
     if args.prefix:
         return KeyRange.of_prefix(key)
@@ -116,11 +119,6 @@ def _range_of(args: argparse.Namespace) -> KeyRange:
 
 
 def _get(args: argparse.Namespace) -> int:
-    from requorum.cli.get_output import print_keys
-    from requorum.offline.salvage.reading.past import Past
-    from requorum.offline.salvage.reading.selection import Selection
-    from requorum.offline.salvage.reading.source import open_source
-
     keys = _range_of(args)
     with ExitStack() as files:
         with showing_progress():
@@ -158,8 +156,6 @@ def _report_left_out(wal: WalChanges) -> None:
 
 
 def _list_keys(keys: Collection[bytes]) -> str:
-    from requorum.common.text import abridge
-
     names = [escape(key) for key in sorted(keys)]
     return "\n".join(f"  {line}" for line in abridge(names, _NAMED_KEYS, grouped=True))
 

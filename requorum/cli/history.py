@@ -14,6 +14,18 @@ from requorum.cli.parser import USAGE_ERROR, Parser, identities_of, path_argumen
 from requorum.cli.salvage import advice_for, refuse
 from requorum.common import invocation
 from requorum.common.parsing.location import is_url, parse_location
+lazy from requorum.audit.progress_display import ProgressDisplay
+lazy from requorum.hosts.procedures.restore.salvage.history import read_history
+lazy from requorum.inventory.statefulset import StatefulSetInventory
+lazy from requorum.offline.backups.snapshot_file import SnapshotError
+lazy from requorum.offline.salvage.advice import RECOVERY, find_unused_output
+lazy from requorum.offline.salvage.choice import choose_history
+lazy from requorum.offline.salvage.inputs import describe_unopened, open_inputs
+lazy from requorum.plugin import signals
+lazy from requorum.plugin.output.history import describe_history, history_fields
+lazy from requorum.remote import RemoteError
+lazy from requorum.run.history import read_local_history
+lazy from requorum.statefulset import history
 
 if TYPE_CHECKING:
     from requorum.inventory import Inventory
@@ -60,12 +72,7 @@ def _snapshot(text: str) -> str:
 
 
 def _read_cluster(inventory: Inventory, reports: Path, snapshot: str) -> History:
-    from requorum.hosts.procedures.restore.salvage.history import read_history
-    from requorum.inventory.statefulset import StatefulSetInventory
-
     if isinstance(inventory, StatefulSetInventory):
-        from requorum.statefulset import history
-
         return history.read_history(inventory, snapshot, lambda text: warn("note", text))
     return read_history(inventory, reports, snapshot)
 
@@ -83,16 +90,6 @@ def run(args: argparse.Namespace) -> int:
     inventory = load_cluster(args, "history", _UNCHANGED, ("hosts", "statefulset"), instead) if args.inventory else None
     if args.inventory and inventory is None:
         return USAGE_ERROR
-
-    from requorum.audit.progress_display import ProgressDisplay
-    from requorum.offline.backups.snapshot_file import SnapshotError
-    from requorum.offline.salvage.advice import RECOVERY, find_unused_output
-    from requorum.offline.salvage.choice import choose_history
-    from requorum.offline.salvage.inputs import describe_unopened, open_inputs
-    from requorum.plugin import signals
-    from requorum.plugin.output.history import describe_history, history_fields
-    from requorum.remote import RemoteError
-    from requorum.run.history import read_local_history
 
     snapshot = str(args.restore or "")
     invocation.remember(replace(invocation.current(), restore=snapshot, identities=tuple(map(str, identities))))

@@ -10,7 +10,16 @@ from requorum.audit.stdout import show
 from requorum.cli.json_output import Document, add_option
 from requorum.cli.parser import USAGE_ERROR, Parser, identities_of, path_argument
 from requorum.cli.reading import PATH_HELP
-from requorum.common.imports import quick_imports
+lazy from requorum.audit.progress_display import ProgressDisplay
+lazy from requorum.offline.backups.snapshot_file import SnapshotError
+lazy from requorum.offline.salvage.inputs import describe_unopened, open_inputs
+lazy from requorum.offline.salvage.inspection import output
+lazy from requorum.offline.salvage.inspection.comparison import compare
+lazy from requorum.offline.salvage.inspection.histories import Histories
+lazy from requorum.offline.salvage.inspection.member import inspect_input
+lazy from requorum.offline.salvage.inspection.output import Row, lay_out
+lazy from requorum.offline.salvage.inspection.prediction import predict_rescue
+lazy from requorum.offline.salvage.inspection.upgrade import warn_of_upgrade
 
 DAMAGED = 1
 
@@ -38,11 +47,6 @@ def add_arguments(parser: Parser) -> None:
 
 
 def run(args: argparse.Namespace) -> int:
-    with quick_imports():
-        from requorum.audit.progress_display import ProgressDisplay
-        from requorum.offline.backups.snapshot_file import SnapshotError
-        from requorum.offline.salvage.inspection.output import Row, lay_out
-
     identities = identities_of(args)
     try:
         with ProgressDisplay(sys.stderr).running():
@@ -61,13 +65,6 @@ def run(args: argparse.Namespace) -> int:
 
 
 def _inspect(paths: Sequence[Path], identities: Sequence[Path]) -> tuple[str, Document]:
-    from requorum.offline.salvage.inputs import describe_unopened, open_inputs
-    from requorum.offline.salvage.inspection import output
-    from requorum.offline.salvage.inspection.comparison import compare
-    from requorum.offline.salvage.inspection.histories import Histories
-    from requorum.offline.salvage.inspection.member import inspect_input
-    from requorum.offline.salvage.inspection.upgrade import warn_of_upgrade
-
     with open_inputs(paths, identities) as sources, ExitStack() as files:
         for source in sources:  # also after an error, which a changing file explains better
             files.callback(source.require_unchanged)
@@ -77,8 +74,6 @@ def _inspect(paths: Sequence[Path], identities: Sequence[Path]) -> tuple[str, Do
         sentences: list[str] = []
         rescue = None
         if not comparison.needs_choice and (is_asked or any(member.database.damage for member in members)):
-            from requorum.offline.salvage.inspection.prediction import predict_rescue
-
             sentences, rescue = predict_rescue(comparison.choices[0].inputs, is_asked=is_asked)
         advice, commands = output.advise(members, comparison, list(map(str, identities)), can_rescue=bool(rescue))
         rows: list[output.Row] = [("" if number else "rescue", text) for number, text in enumerate(sentences)]

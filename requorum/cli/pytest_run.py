@@ -7,6 +7,8 @@ from contextlib import suppress
 from functools import partial
 from typing import Any
 
+lazy import pytest
+
 from requorum.cli import json_output, results
 from requorum.cli.cluster import count_of
 from requorum.cli.parser import Parser, metrics_file
@@ -147,9 +149,9 @@ def _run_pytest(args: argparse.Namespace, plugins: list[object]) -> int:
         os.environ.pop(variable, None)
 
     with quick_imports():
-        import pytest
+        run_pytest = pytest.main  # This imports pytest.
     try:
-        return int(pytest.main(pytest_arguments(args, *args.tests), plugins))
+        return int(run_pytest(pytest_arguments(args, *args.tests), plugins))
     finally:
         if bundle.IS_INSTALLED:
             _remove_pytest_bytecode()

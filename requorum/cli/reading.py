@@ -9,6 +9,11 @@ from requorum.cli.cluster import warn
 from requorum.cli.json_output import Document
 from requorum.cli.salvage import refuse
 from requorum.common.parsing.utf8 import escape
+lazy from requorum.audit.progress_display import ProgressDisplay
+lazy from requorum.etcd.storage.errors import DataError
+lazy from requorum.offline.backups.snapshot_file import SnapshotError
+lazy from requorum.plugin import signals
+lazy from requorum.remote import LocalDiskFullError
 
 if TYPE_CHECKING:
     from requorum.etcd.storage.mvcc import KeyRange
@@ -18,8 +23,6 @@ PATH_HELP = "a data directory, a database, a snapshot, a backup, or an archive o
 
 
 def showing_progress() -> AbstractContextManager[None]:
-    from requorum.audit.progress_display import ProgressDisplay
-
     return ProgressDisplay(sys.stderr).running() if sys.stderr.isatty() else nullcontext()
 
 
@@ -34,11 +37,6 @@ def report_doubts(source: Source, keys: KeyRange) -> None:
 
 def run_guarded(read: Callable[[], int], document: Document) -> int | None:
     """Return the exit code of `read`. If it fails, print why, put the class in `document`, and return None."""
-    from requorum.etcd.storage.errors import DataError
-    from requorum.offline.backups.snapshot_file import SnapshotError
-    from requorum.plugin import signals
-    from requorum.remote import LocalDiskFullError
-
     signals.install_handlers()
     try:
         return read()

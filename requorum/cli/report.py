@@ -7,6 +7,11 @@ from pathlib import Path
 
 from requorum.audit.stdout import show
 from requorum.cli.parser import Parser
+lazy from requorum.audit.integrity.seal import ALLURE_PAGE, REPORT
+lazy from requorum.audit.integrity.verify import NotARunError
+lazy from requorum.audit.integrity.verify_text import describe_finding
+lazy from requorum.audit.report.allure_page import AllureError, write_page
+lazy from requorum.audit.report.render import RenderError, StillRunningError, render_missing
 
 SUMMARY = "render a run's missing reports"
 DETAILS = """\
@@ -34,12 +39,6 @@ def run(args: argparse.Namespace) -> int:
 
 def report(directory: Path, *, allure: bool = False) -> int:
     """Render the missing reports of a run, and with `allure` its allure.html. Return the exit code."""
-    from requorum.audit.integrity.seal import ALLURE_PAGE, REPORT
-    from requorum.audit.integrity.verify import NotARunError
-    from requorum.audit.integrity.verify_text import describe_finding
-    from requorum.audit.report.allure_page import AllureError, write_page
-    from requorum.audit.report.render import RenderError, StillRunningError, render_missing
-
     try:
         verification, written = render_missing(directory, encloses=True)
     except (NotARunError, StillRunningError, RenderError) as error:

@@ -8,11 +8,15 @@ from typing import TYPE_CHECKING
 from requorum.cli.cluster import FAILED, warn
 from requorum.cli.json_output import Document, common_fields
 from requorum.cli.parser import INTERRUPTED
+lazy from requorum.audit.report.render import RenderError
+lazy from requorum.audit.report.result import describe_run
+lazy from requorum.audit.retention import remove_old_checks
+lazy from requorum.cli import metrics
+lazy from requorum.plugin.fleet.entries import ENTRIES, Entry, findings_of
+lazy from requorum.plugin.state import RUN
 
 if TYPE_CHECKING:
     import pytest
-
-    from requorum.plugin.fleet.entries import Entry
 
 
 class _Observer:
@@ -27,9 +31,6 @@ class _Observer:
         """Return the result for each cluster; none if pytest ended before it had a cluster."""
         if self.config is None:
             return []
-        from requorum.plugin.fleet.entries import ENTRIES, Entry, findings_of
-        from requorum.plugin.state import RUN
-
         if run := self.config.stash.get(RUN, None):
             return [Entry(paths[0], run.inventory, code, findings=findings_of(run))]
         return self.config.stash.get(ENTRIES, [])
@@ -49,11 +50,8 @@ def run_and_deliver(args: argparse.Namespace, run: Callable[[list[object]], int]
             add_clusters(args.document, [{**describe_entry(entry), **_describe_status(entry)} for entry in entries])
         elif args.json and entries:
             args.document.update(describe_entry(entries[0]))
-        if args.prometheus:
-            from requorum.cli import metrics
-
-            if not metrics.publish(args.prometheus, entries, args.inventory, metrics.check_samples):
-                code = code or FAILED
+        if args.prometheus and not metrics.publish(args.prometheus, entries, args.inventory, metrics.check_samples):
+            code = code or FAILED
     if args.keep:
         _remove_old_checks(entries, args.keep)
     return code
@@ -67,9 +65,6 @@ def add_clusters(document: Document, clusters: list[Document]) -> None:
 
 
 def describe_entry(entry: Entry) -> Document:
-    from requorum.audit.report.render import RenderError
-    from requorum.audit.report.result import describe_run
-
     fields = common_fields(entry.exit_code, entry.output)
     fields.update(inventory=entry.path, cluster=entry.inventory.cluster if entry.inventory else "")
     if directory := entry.findings.directory:
@@ -97,8 +92,6 @@ def _format_time(seconds: int | None) -> str:
 
 
 def _remove_old_checks(entries: Sequence[Entry], keep: int) -> None:
-    from requorum.audit.retention import remove_old_checks
-
     for entry in entries:
         if entry.findings.directory:
             for warning in remove_old_checks(entry.findings.directory, keep):

@@ -21,6 +21,24 @@ from requorum.common.decisions import Decisions
 from requorum.common.host_names import expand_host
 from requorum.common.parsing.utf8 import printable
 from requorum.common.request import identity_arguments
+lazy from requorum.audit.progress_display import ProgressDisplay
+lazy from requorum.common.text import plural, visible
+lazy from requorum.etcd.bump import OLD_TOKENS, Bump, choose_amount, restore_flags
+lazy from requorum.etcd.snapshot import RESCUE
+lazy from requorum.etcd.versions import release_of
+lazy from requorum.hosts.launchers.facts.offline import DISTRIBUTIONS_GUIDE
+lazy from requorum.k3s.copies import fetch_inputs
+lazy from requorum.offline.backups.snapshot_file import SnapshotError
+lazy from requorum.offline.salvage.advice import PathAdvice
+lazy from requorum.offline.salvage.choice import choose_history
+lazy from requorum.offline.salvage.inputs import describe_unopened, open_inputs
+lazy from requorum.offline.salvage.last_resort import list_uncertain, summarize
+lazy from requorum.offline.salvage.local_etcd import find_etcd
+lazy from requorum.offline.salvage.output import OutputError, check_output, listing_beside, write_output
+lazy from requorum.offline.salvage.rebuild import describe_inputs, open_sources, rebuild
+lazy from requorum.plugin import signals
+lazy from requorum.plugin.output.layout import labelled
+lazy from requorum.remote import RemoteError, temp_directory
 
 if TYPE_CHECKING:
     from requorum.common.problems import Problem
@@ -76,18 +94,6 @@ def _revision(text: str) -> int | None:
 
 
 def run(args: argparse.Namespace) -> int:
-    from requorum.audit.progress_display import ProgressDisplay
-    from requorum.etcd.snapshot import RESCUE
-    from requorum.offline.backups.snapshot_file import SnapshotError
-    from requorum.offline.salvage.choice import choose_history
-    from requorum.offline.salvage.inputs import describe_unopened, open_inputs
-    from requorum.offline.salvage.last_resort import list_uncertain, summarize
-    from requorum.offline.salvage.local_etcd import find_etcd
-    from requorum.offline.salvage.output import OutputError, check_output, listing_beside, write_output
-    from requorum.offline.salvage.rebuild import describe_inputs, open_sources, rebuild
-    from requorum.plugin import signals
-    from requorum.remote import RemoteError, temp_directory
-
     identities = identities_of(args)
     if args.rescue and args.to_revision:
         args.parser.error("--rescue cannot stop at a revision. Omit it or --to-revision.")
@@ -110,8 +116,6 @@ def run(args: argparse.Namespace) -> int:
         check_output(args.output)
         with ProgressDisplay(sys.stderr).running(), ExitStack() as cleanup:
             if inventory:
-                from requorum.k3s.copies import fetch_inputs
-
                 inputs = fetch_inputs(inventory, cleanup)
             else:
                 inputs = cleanup.enter_context(open_inputs(args.paths, identities))
@@ -178,8 +182,6 @@ def advice_for(
     bumps: bool = False,
 ) -> Advice:
     """Return the advice whose commands salvage these paths."""
-    from requorum.offline.salvage.advice import PathAdvice
-
     keys = identity_arguments(identities)
     options = [*(["--etcd", etcd] if etcd else []), *([f"--prefer={preferred}"] if preferred else [])]
     if bumps:
@@ -213,10 +215,6 @@ def _describe_trial(made: Rebuilt, available: str) -> str:
 
 def _advise_restore(output: Path, made: Rebuilt, bump: int) -> str:
     """Return how to restore the snapshot. `bump` is the bump that it still needs."""
-    from requorum.etcd.bump import OLD_TOKENS, restore_flags
-    from requorum.etcd.versions import release_of
-    from requorum.hosts.launchers.facts.offline import DISTRIBUTIONS_GUIDE
-
     steps = []
     if made.database.is_k3s:
         inventory = invocation.current().inventory
@@ -245,11 +243,6 @@ def _advise_restore(output: Path, made: Rebuilt, bump: int) -> str:
 
 
 def _report(args: argparse.Namespace, made: Rebuilt, etcd_version: str, highest: int, notes: Sequence[str]) -> None:
-    from requorum.common.text import plural, visible
-    from requorum.etcd.bump import Bump, choose_amount
-    from requorum.offline.salvage.last_resort import summarize
-    from requorum.plugin.output.layout import labelled
-
     chosen, result = made.chosen, made.database
     # `snapshot restore` adds the amount to the revision of the last record.
     bump = 0 if made.bump else choose_amount(result.last_record, highest, datetime.now(UTC))

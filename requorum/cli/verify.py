@@ -19,12 +19,23 @@ from requorum.cli.json_output import Document, add_option
 from requorum.cli.parser import USAGE_ERROR, Parser, identities_of, path_argument
 from requorum.common import invocation
 from requorum.common.fetched import locate
-from requorum.common.imports import quick_imports
 from requorum.common.parsing.backup_names import MANIFEST
 from requorum.common.parsing.location import Location
+lazy from requorum.audit.integrity.verify import Finding, NotARunError, Status, is_backup, verify
+lazy from requorum.audit.integrity.verify_text import describe_rows, describe_verification, rows_of
+lazy from requorum.audit.progress_display import ProgressDisplay
+lazy from requorum.audit.report.account import describe_restore_test
+lazy from requorum.audit.report.conclusion import RESTORE_TEST_HEADLINES
+lazy from requorum.common.text import visible
+lazy from requorum.common.times import age
+lazy from requorum.hosts.procedures.backup.restore_test import run_restore_test
+lazy from requorum.hosts.procedures.backup.verification import try_restore, verify_backup
+lazy from requorum.offline.backups.encryption import IdentityError, load_identities
+lazy from requorum.offline.salvage.inspection.verification import verify_file
+lazy from requorum.plugin import signals
+lazy from requorum.plugin.output.layout import labelled
 
 if TYPE_CHECKING:
-    from requorum.audit.integrity.verify import Status
     from requorum.hosts.procedures.backup.restore_test import RestoreTestResult
     from requorum.inventory import Inventory
 
@@ -71,11 +82,6 @@ def add_arguments(parser: Parser) -> None:
 
 
 def run(args: argparse.Namespace) -> int:
-    with quick_imports():
-        from requorum.audit.integrity.verify import NotARunError, Status, is_backup, verify
-        from requorum.audit.integrity.verify_text import describe_verification, rows_of
-        from requorum.audit.progress_display import ProgressDisplay
-
     if args.directory is None:
         return _test_newest(args)
     if args.keep or args.reports or args.reason or args.prometheus or args.forks:
@@ -129,8 +135,6 @@ def run(args: argparse.Namespace) -> int:
 
 
 def _test_newest(args: argparse.Namespace) -> int:
-    from requorum.offline.backups.encryption import IdentityError, load_identities
-
     if not args.inventory:
         args.parser.error("Name a PATH to verify, or give `-i FILE` to test that cluster's newest backup.")
     if args.digest or args.allowed_signers:
@@ -153,8 +157,6 @@ def _test_newest(args: argparse.Namespace) -> int:
 
 
 def _figures(document: Document) -> tuple[str, ...]:
-    from requorum.common.times import age
-
     tested = document.get("restore_test")
     if tested is None or tested.age_seconds is None:
         return ()
@@ -162,10 +164,6 @@ def _figures(document: Document) -> tuple[str, ...]:
 
 
 def _test_one(args: argparse.Namespace, inventory: Inventory) -> int:
-    from requorum.audit.progress_display import ProgressDisplay
-    from requorum.hosts.procedures.backup.restore_test import run_restore_test
-    from requorum.plugin import signals
-
     identities = identities_of(args)
     reports = path_argument(args.reports or "reports")
     signals.install_handlers()
@@ -191,11 +189,6 @@ def _describe_test(result: RestoreTestResult) -> Document:
 
 
 def _show_test(result: RestoreTestResult) -> None:
-    from requorum.audit.report.account import describe_restore_test
-    from requorum.audit.report.conclusion import RESTORE_TEST_HEADLINES
-    from requorum.common.text import visible
-    from requorum.plugin.output.layout import labelled
-
     ended = result.ended
     _, headline = RESTORE_TEST_HEADLINES[ended.result]
     rows = [(name, str(answer)) for name, answer in describe_restore_test(result.tested).items()]
@@ -213,8 +206,6 @@ def _is_evidence(file: Path) -> bool:
 
 
 def _refuse_single_file(file: Path) -> int:
-    from requorum.audit.integrity.verify import Status
-
     runs = [parent for parent in file.absolute().parents[:2] if os.path.exists(parent / "journal.jsonl")]
     verify = invocation.subcommand(shlex.join(["verify", str(runs[0]) if runs else "DIRECTORY"]))
     sys.stderr.write(
@@ -224,10 +215,6 @@ def _refuse_single_file(file: Path) -> int:
 
 
 def _verify_data(args: argparse.Namespace, kind: str) -> int:
-    from requorum.audit.integrity.verify import Finding
-    from requorum.audit.integrity.verify_text import describe_rows
-    from requorum.audit.progress_display import ProgressDisplay
-
     if args.digest or args.allowed_signers:
         args.parser.error(f"{args.directory} is a {kind}, which has no seal. Omit --digest and --allowed-signers.")
     identities = identities_of(args)
@@ -251,12 +238,8 @@ def _verify_data(args: argparse.Namespace, kind: str) -> int:
 def _check_data(
     location: Location, kind: str, identities: Sequence[Path], inventory: Inventory | None
 ) -> tuple[Status, list[tuple[str, str]]]:
-    from requorum.offline.salvage.inspection.verification import verify_file
-
     if kind == "snapshot" and inventory is None:
         return verify_file(cast(Path, location), identities, None)
-    from requorum.hosts.procedures.backup.verification import try_restore, verify_backup  # slow to import
-
     if kind == "snapshot" and inventory:
         return verify_file(cast(Path, location), identities, partial(try_restore, inventory))
     return verify_backup(location, identities, inventory)

@@ -35,6 +35,7 @@ from requorum.plugin.steps.failure import Failure
 from requorum.run.description import Descriptions
 from requorum.run.diagnosis import Diagnosis
 from requorum.run.performance.procedure import describe_defragmentation
+lazy from requorum.hosts.survey.cluster_status import cluster_status
 
 if TYPE_CHECKING:
     from requorum.run.cluster_status import ClusterStatus
@@ -148,8 +149,6 @@ class HostCluster(ManagedCluster[Run]):
         return hosts
 
     def status(self) -> ClusterStatus:
-        from requorum.hosts.survey.cluster_status import cluster_status  # A recovery does not need it.
-
         return cluster_status(self.run.inventory, self.run.reached.values(), self.run.current_diagnosis)
 
     def plan_basis(self, site_files: dict[str, str]) -> Basis:

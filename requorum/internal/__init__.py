@@ -2,10 +2,12 @@
 
 The private modules of this package hold the special cases within the steps of the ordinary recovery. They are here
 because only this package may combine several subjects.
+
+Few runs need the lazy names. pytest looks at every name in a file of steps, which would import them, so a step writes
+`internal.Masters` instead of importing such a name.
 """
 
-from pkgutil import resolve_name
-from typing import TYPE_CHECKING
+lazy from pytest import Config  # noqa: PT013
 
 from requorum.common.problems import Problem
 from requorum.etcd.alarms import NOSPACE
@@ -128,46 +130,18 @@ from requorum.run.performance.defragmentation import Defragmentation, take_turns
 from requorum.run.performance.findings import Performance
 from requorum.run.roles import CONTROL_NODE
 from requorum.run.verdict import Verdict
-
-_SUBJECTS = {
-    "list_discarded_keys": "requorum.hosts.recovery.discarded.hosts",
-    "AnsibleGroup": "requorum.hosts.clients.ansible.fixture",
-    "FlannelHosts": "requorum.hosts.clients.flannel.fixture",
-    "ControlPlane": "requorum.hosts.clients.kubernetes.fixture",
-    "Masters": "requorum.hosts.clients.openshift.fixture",
-    "compare_with_backups": "requorum.hosts.procedures.backup.hosts",
-    "inspect_newest_backup": "requorum.run.backup.newest",
-    "TrialStart": "requorum.hosts.procedures.emptied",
-    "Restoration": "requorum.hosts.procedures.restore.fixture",
-    "compare_with_snapshot": "requorum.hosts.procedures.restore.fixture",
-    "distribute_snapshot": "requorum.hosts.procedures.restore.trial",
-    "Undelete": "requorum.hosts.procedures.undelete.procedure",
-    "Config": "pytest",
-    "require_preconditions": "requorum.plugin.preconditions",
-}
-"""The names that few runs need, with their modules. The runbook writes `internal.Masters`, so each is imported on use."""
-
-if TYPE_CHECKING:
-    from pytest import Config  # noqa: PT013
-
-    from requorum.hosts.clients.ansible.fixture import AnsibleGroup
-    from requorum.hosts.clients.flannel.fixture import FlannelHosts
-    from requorum.hosts.clients.kubernetes.fixture import ControlPlane
-    from requorum.hosts.clients.openshift.fixture import Masters
-    from requorum.hosts.procedures.backup.hosts import compare_with_backups
-    from requorum.hosts.procedures.emptied import TrialStart
-    from requorum.hosts.procedures.restore.fixture import Restoration, compare_with_snapshot
-    from requorum.hosts.procedures.restore.trial import distribute_snapshot
-    from requorum.hosts.procedures.undelete.procedure import Undelete
-    from requorum.hosts.recovery.discarded.hosts import list_discarded_keys
-    from requorum.plugin.preconditions import require_preconditions
-    from requorum.run.backup.newest import inspect_newest_backup
-else:
-
-    def __getattr__(name: str) -> object:
-        if name not in _SUBJECTS:
-            raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
-        return resolve_name(f"{_SUBJECTS[name]}:{name}")
+lazy from requorum.hosts.clients.ansible.fixture import AnsibleGroup
+lazy from requorum.hosts.clients.flannel.fixture import FlannelHosts
+lazy from requorum.hosts.clients.kubernetes.fixture import ControlPlane
+lazy from requorum.hosts.clients.openshift.fixture import Masters
+lazy from requorum.hosts.procedures.backup.hosts import compare_with_backups
+lazy from requorum.hosts.procedures.emptied import TrialStart
+lazy from requorum.hosts.procedures.restore.fixture import Restoration, compare_with_snapshot
+lazy from requorum.hosts.procedures.restore.trial import distribute_snapshot
+lazy from requorum.hosts.procedures.undelete.procedure import Undelete
+lazy from requorum.hosts.recovery.discarded.hosts import list_discarded_keys
+lazy from requorum.plugin.preconditions import require_preconditions
+lazy from requorum.run.backup.newest import inspect_newest_backup
 
 
 def check_verdict(diagnosis: HostDiagnosis, expected: Verdict, survivor: str = "") -> list[Problem]:

@@ -29,6 +29,7 @@ from requorum.inventory.problem import InventoryError, InventoryProblem
 from requorum.inventory.resolve import find_duplicates
 from requorum.inventory.schema import read_inventory
 from requorum.inventory.this_machine import find_misplaced
+lazy from requorum.inventory.statefulset import read_statefulset_inventory
 
 
 def load(path: Path, data: bytes | None = None) -> Inventory:
@@ -41,8 +42,6 @@ def load(path: Path, data: bytes | None = None) -> Inventory:
     root = compose(path, data)
     sha256 = hashlib.sha256(data).hexdigest()
     if isinstance(root, yaml.MappingNode) and any(_is_statefulset_key(key) for key, _ in root.value):
-        from requorum.inventory.statefulset import read_statefulset_inventory
-
         return replace(read_statefulset_inventory(path, sha256, root), source=data)
     return replace(read_inventory(path, sha256, root), source=data)
 

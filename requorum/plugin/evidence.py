@@ -26,6 +26,12 @@ from requorum.plugin.alluredir import alluredir_of
 from requorum.plugin.output.layout import labelled
 from requorum.plugin.output.screen import Write
 from requorum.run.base_run import BaseRun
+lazy from requorum.audit.integrity.verify import NotARunError
+lazy from requorum.audit.report.account import account_of
+lazy from requorum.audit.report.allure_page import AllureError, deliver_results, write_page_if_installed
+lazy from requorum.audit.report.enclosure import enclose_earlier_runs
+lazy from requorum.audit.report.html import compile_templates
+lazy from requorum.audit.report.render import RenderError, StillRunningError, read_report, render_missing, write_all
 
 RENDERERS = ("requorum.audit.report.render", "requorum.audit.report.allure_page")
 """The modules that are imported late."""
@@ -40,8 +46,6 @@ def loading_renderers() -> Iterator[None]:
 
 
 def _load_renderers() -> None:
-    from requorum.audit.report.html import compile_templates
-
     for module in RENDERERS:
         importlib.import_module(module)
     compile_templates()
@@ -76,9 +80,6 @@ class Evidence:
                 self._render_missing(directory)
 
     def _render_missing(self, directory: Path) -> None:
-        from requorum.audit.integrity.verify import NotARunError
-        from requorum.audit.report.render import RenderError, StillRunningError, render_missing
-
         try:
             if (directory / "journal.jsonl").stat().st_size > MAX_BYTES:
                 self._warn(
@@ -127,8 +128,6 @@ class Evidence:
 
     def _enclose_earlier_runs(self) -> None:
         """Copy them only now that the steps have run, so that this cannot delay a repair."""
-        from requorum.audit.report.enclosure import enclose_earlier_runs
-
         try:
             enclose_earlier_runs(self._run.folder)
         except OSError as error:
@@ -157,10 +156,6 @@ class Evidence:
 
     def _write_reports(self) -> str:
         """Write the reports, and return the path of the page or why there is none."""
-        from requorum.audit.report.account import account_of
-        from requorum.audit.report.allure_page import AllureError, write_page_if_installed
-        from requorum.audit.report.render import RenderError, read_report, write_all
-
         try:
             report = read_report(self._run.folder)
             page = write_all(self._run.folder, report)
@@ -178,8 +173,6 @@ class Evidence:
         return str(page)
 
     def _deliver_results(self) -> None:
-        from requorum.audit.report.allure_page import AllureError, deliver_results
-
         if to := self._alluredir:
             try:
                 deliver_results(self._run.folder, to)

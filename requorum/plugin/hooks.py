@@ -10,6 +10,8 @@ from requorum.audit import stdout
 from requorum.common.imports import quick_imports
 from requorum.plugin import alluredir, options, passwords
 from requorum.plugin.plans import simulation as plan_simulation
+lazy from requorum.plugin import activation, fixtures
+lazy from requorum.plugin.fleet.checks import check_fleet
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
@@ -29,9 +31,6 @@ def pytest_cmdline_main(config: pytest.Config) -> int | None:
         alluredir.take_over(config)
     if not options.is_fleet(config):
         return None
-    with quick_imports():
-        from requorum.plugin.fleet.checks import check_fleet
-
     return check_fleet(config)
 
 
@@ -55,12 +54,11 @@ def pytest_configure(config: pytest.Config) -> None:
             config.pluginmanager.import_plugin("requorum.plugin.listing")
         if config.option.inventory or not config.option.collectonly:
             asked = mode, *options.request_of(config)
-    with quick_imports():
-        from requorum.plugin import activation, fixtures
-
-    config.pluginmanager.register(fixtures)
+    with quick_imports():  # The first use of these two modules imports the rest of the plugin.
+        config.pluginmanager.register(fixtures)
+        start_controller = activation.start_controller
     if asked is not None:
-        activation.start_controller(config, *asked)
+        start_controller(config, *asked)
     elif workerinput is not None:
         activation.start_worker(config, workerinput)
     elif plan_simulation.is_child():

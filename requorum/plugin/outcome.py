@@ -30,6 +30,8 @@ from requorum.run.base_run import BaseRun
 from requorum.run.diagnosis import Diagnosis
 from requorum.run.performance.findings import Performance
 from requorum.run.verdict import Verdict
+lazy from requorum.audit.report.builder import build_report
+lazy from requorum.audit.report.tasks import find_obsolete_tasks
 
 DONE, FAILED, INTERRUPTED, NONE_CHOSEN, REFUSED = 0, 1, 2, 5, 6
 
@@ -229,10 +231,6 @@ def without_obsolete(tasks: Sequence[str], journal: Journal, bump: int) -> tuple
     """Return the tasks that still apply once the journal's run has ended with this bump. Raises JournalError."""
     if not tasks:
         return ()
-    # Imported late, because every run and every worker imports this module at its start.
-    from requorum.audit.report.builder import build_report
-    from requorum.audit.report.tasks import find_obsolete_tasks
-
     obsolete = find_obsolete_tasks(build_report(journal.entries()), bump)
     return tuple(task for task in tasks if task not in obsolete)
 

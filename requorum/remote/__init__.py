@@ -1,7 +1,5 @@
 """Run commands over SSH or locally, with deadlines, strict host key checks and a journal record for each command."""
 
-from typing import TYPE_CHECKING
-
 from requorum.remote.answers import UnexpectedOutputError
 from requorum.remote.errors import (
     ChangedHostKeyError,
@@ -18,15 +16,4 @@ from requorum.remote.recording import filtered, harmless
 from requorum.remote.redact import redact
 from requorum.remote.result import CommandEnded, Output, Result
 from requorum.remote.temp_dir import CONTROL_NODE_LABEL, LocalDiskFullError, temp_directory
-
-if TYPE_CHECKING:
-    from requorum.remote.client import Remote as Remote
-else:
-
-    def __getattr__(name: str) -> object:
-        """Import `Remote` on first use, because paramiko is slow to import, and reading local files does not need it."""
-        if name != "Remote":
-            raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
-        from requorum.remote.client import Remote
-
-        return Remote
+lazy from requorum.remote.client import Remote  # paramiko is slow to import, and reading local files does not need it.

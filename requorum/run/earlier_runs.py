@@ -15,6 +15,10 @@ from requorum.audit.journal.file import MAX_BYTES, Entry, Journal, VerificationE
 from requorum.audit.journal.records import MemberMeasured, PerformanceMeasured, Planned, Run, RunOutline, VerdictGiven
 from requorum.common.files import is_present
 from requorum.common.threads import start_daemon
+lazy from requorum.audit.report.builder import build_report
+lazy from requorum.audit.report.overview import key_facts
+lazy from requorum.audit.report.recovery import recovery_of
+lazy from requorum.audit.report.timeline import timeline_of
 
 if TYPE_CHECKING:
     from requorum.audit.report.model import Report
@@ -87,11 +91,6 @@ def _collect(own: Path, recoveries: Mapping[str, str], outlines: dict[str, RunOu
 def _add(
     directory: Path, recoveries: Mapping[str, str], names: set[str], outlines: dict[str, RunOutline], deadline: float
 ) -> None:
-    # Only a resumed recovery gets here, so a new one imports no report before its steps.
-    from requorum.audit.report.overview import key_facts
-    from requorum.audit.report.recovery import recovery_of
-    from requorum.audit.report.timeline import timeline_of
-
     name, path = directory.name, directory / "journal.jsonl"
     try:
         report = _read(path, deadline)
@@ -116,8 +115,6 @@ def _add(
 
 def _read(path: Path, deadline: float) -> Report | None:
     """Return the report of a run; None for a mode that changes nothing. Raises TimeoutError beyond the budget."""
-    from requorum.audit.report.builder import build_report
-
     if not path.is_file() or path.stat().st_size > MAX_BYTES:
         raise TimeoutError
     entries: list[Entry] = []

@@ -14,6 +14,7 @@ from requorum.audit.journal.file import MAX_BYTES, SITE_PREFIX, Journal, Journal
 from requorum.audit.journal.records import PlannedStep, Record, SiteHistory
 from requorum.run.base_run import BaseRun
 from requorum.run.verdict import Verdict
+lazy from requorum.audit.report.enclosure import find_earlier_runs
 
 
 def history_of(run: BaseRun) -> SiteHistory:
@@ -44,8 +45,6 @@ def recall_history(run: BaseRun, continued: Collection[str]) -> SiteHistory:
     if diagnosis.verdict is Verdict.UNFINISHED and set(diagnosis.joiners) & set(latest.missing):
         return latest  # A host that the recovery has left out rejoins.
     if latest.recoveries and not latest.has_begun:  # It ended before it wrote a marker.
-        from requorum.audit.report.enclosure import find_earlier_runs
-
         if any(directory.name in latest.recoveries for directory in find_earlier_runs(run.folder)):
             return latest
     return new

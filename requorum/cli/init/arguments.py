@@ -5,6 +5,10 @@ import sys
 from functools import partial
 
 from requorum.cli.parser import USAGE_ERROR, Parser, path_argument
+lazy from requorum.cli.init.command import Request, default_cluster, init
+lazy from requorum.inventory.init_errors import InitError, MemberListError
+lazy from requorum.plugin.output.layout import wrap
+lazy from requorum.statefulset.init import init_statefulset
 
 SUMMARY = "write an inventory"
 USAGE = """\
@@ -67,10 +71,6 @@ def add_arguments(parser: Parser) -> None:
 
 
 def run(args: argparse.Namespace) -> int:
-    from requorum.cli.init.command import Request, default_cluster, init
-    from requorum.inventory.init_errors import InitError, MemberListError
-    from requorum.plugin.output.layout import wrap
-
     for name in _FOR_STATEFULSETS if args.statefulset is None else _FOR_HOSTS:
         if getattr(args, name):
             relation = "needs" if args.statefulset is None else "does not apply to"
@@ -88,8 +88,6 @@ def run(args: argparse.Namespace) -> int:
         if args.statefulset is None:
             init(request, lambda text: print(text, flush=True))
         else:
-            from requorum.statefulset.init import init_statefulset
-
             cluster = default_cluster(request) if args.cluster is None else args.cluster
             print(init_statefulset(args.statefulset, args.context, args.tools_image or "", cluster, args.output))
     except InitError as error:

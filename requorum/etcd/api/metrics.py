@@ -6,6 +6,8 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 from typing import Annotated, Any, get_origin, get_type_hints
 
+lazy from prometheus_client.parser import text_string_to_metric_families
+
 _WAL_SYNCS = "etcd_disk_wal_fsync_duration_seconds"
 _BACKEND_COMMITS = "etcd_disk_backend_commit_duration_seconds"
 _ROUND_TRIPS = "etcd_network_peer_round_trip_time_seconds"
@@ -111,8 +113,6 @@ def parse_metrics(text: str) -> Metrics | None:
 
     If it is incomplete or not etcd's, return only the host's figures, or None if there are none.
     """
-    from prometheus_client.parser import text_string_to_metric_families  # Most recoveries do not need it.
-
     wanted = "".join(f"{line}\n" for line in text.splitlines() if line.startswith(WANTED))
     values: dict[str, float] = {}
     labelled: dict[str, dict[str, float]] = defaultdict(dict)

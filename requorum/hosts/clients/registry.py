@@ -6,6 +6,7 @@ from requorum.hosts.clients.openshift.platform import OpenShiftPlatform
 from requorum.hosts.platform import Platform
 from requorum.hosts.recovery.run import Run
 from requorum.inventory import Inventory
+lazy from requorum.hosts.clients.ansible.platform import AnsiblePlatform
 
 
 def platforms_for(inventory: Inventory, *, is_undelete: bool = False) -> tuple[Platform[Run], ...]:
@@ -16,6 +17,4 @@ def platforms_for(inventory: Inventory, *, is_undelete: bool = False) -> tuple[P
     on_hosts = OpenShiftPlatform(masters), KubernetesPlatform(masters), FlannelPlatform()
     if not inventory.ansible_inventory:
         return on_hosts
-    from requorum.hosts.clients.ansible.platform import AnsiblePlatform
-
     return *on_hosts, AnsiblePlatform()

@@ -31,6 +31,8 @@ from requorum.hosts.procedures.settings import AlignSettings
 from requorum.hosts.procedures.start.procedure import StartRepair
 from requorum.hosts.procedures.v2.fixture import V2Store as V2Store
 from requorum.hosts.recovery.run import Run
+lazy from requorum.hosts.procedures.backup.hosts import compare_with_backups
+lazy from requorum.hosts.procedures.undelete.procedure import Undelete
 
 REPAIRS: list[type[Repair]] = [
     HistoryRepair,
@@ -83,16 +85,12 @@ class Procedures:
         self.leading = abort if abort.applies() else named
         """The one after which the run is named."""
         if run.request.undelete is not None:
-            from requorum.hosts.procedures.undelete.procedure import Undelete
-
             undelete = Undelete(run)
             self.repairs, self.all, self.active, self.leading = [], (undelete,), (undelete,), undelete
 
 
 def check_backups(run: Run) -> list[Problem]:
     """Return a problem if the cluster lacks data that its backups have."""
-    from requorum.hosts.procedures.backup.hosts import compare_with_backups  # An outage does not need it.
-
     problems, _ = compare_with_backups(run)
     return problems
 

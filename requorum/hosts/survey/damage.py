@@ -15,6 +15,7 @@ from requorum.hosts.storage import wal_cache
 from requorum.hosts.storage.member_data import fetch_database
 from requorum.offline.backups.snapshot_file import as_clause
 from requorum.remote import LocalDiskFullError, Remote, RemoteError, temp_directory
+lazy from requorum.offline.salvage.inspection.member import find_database_damage
 
 SMALL_BYTES = 8 << 20
 """A database and a WAL of this size together are fetched and inspected in a fraction of a second."""
@@ -27,8 +28,6 @@ def find_damage(remote: Remote, database: str, wal_dir: str, size: int = 0, *, i
     `size` estimates the bytes in the WAL. With `is_copy`, nothing writes to the database, so both are fetched at once.
     Raises RemoteError, and DataError if the files do not arrive whole.
     """
-    from requorum.offline.salvage.inspection.member import find_database_damage  # slow to import
-
     with temp_directory() as directory:
         fetching = start_daemon(copy_context().run, fetch_database, remote, database, directory)
         if not is_copy:

@@ -8,6 +8,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
 from requorum.common.wording import command, lines
+lazy from requorum.offline.logs.scan import scan
 
 if TYPE_CHECKING:
     from requorum.offline.logs.scan import Finding
@@ -80,6 +81,4 @@ def _scan_lines(messages: Iterable[str]) -> list[Finding]:
     log = "\n".join(messages)
     if not log:
         return []
-    from requorum.offline.logs.scan import scan
-
     return scan([log.encode(errors="replace")])

@@ -10,6 +10,7 @@ from requorum.etcd.storage.backend import Db
 from requorum.offline.backups.file_types import BLOCK, CHECKSUM_BYTES
 from requorum.offline.backups.snapshot_file import as_clause, describe, open_database, read_file
 from requorum.offline.salvage.rescue.bolt_writer import write_database
+lazy from requorum.remote import temp_directory
 
 
 @dataclass(frozen=True)
@@ -159,8 +160,6 @@ class Bases(ABC):
         return f"{base.source} cannot be fetched."
 
     def _read_own(self, base: Base, copy: ExitStack) -> Snapshot | str:
-        from requorum.remote import temp_directory  # slow to import
-
         path, label, is_member = self._own_file(base), base.source, not (base.owner and base.owner.is_copy)
         with open_database(path, label, is_member=is_member) as database:
             if (fault := database.find_fault(has_wal=is_member)) or not database.store:

@@ -20,6 +20,7 @@ from requorum.offline.backups.database_file import FileImage, has_checksum
 from requorum.offline.backups.plain_copy import reading
 from requorum.offline.backups.snapshot_file import SnapshotError, unreadable
 from requorum.offline.salvage.input_files import MEMBER_PARTS, File, Search, Stamp, refusal, require_idle
+lazy from requorum.remote import LocalDiskFullError, temp_directory
 
 Kind = Literal["member", "database", "snapshot", "backup"]
 
@@ -83,8 +84,6 @@ def describe_unopened(inputs: Iterable[Input]) -> list[str]:
 
 
 def _make_directory(cleanup: ExitStack) -> Path:
-    from requorum.remote import LocalDiskFullError, temp_directory  # slow to import, and plain files do not need it
-
     try:
         return cleanup.enter_context(temp_directory())
     except LocalDiskFullError as error:

@@ -12,6 +12,7 @@ from functools import cached_property
 from typing import TYPE_CHECKING, Literal
 
 import pytest
+lazy from xdist.workermanage import parse_tx_spec_config
 
 from requorum.plugin.options import private_directory
 from requorum.plugin.scheduling import ordering
@@ -257,8 +258,6 @@ class Barriers:
     @pytest.hookimpl(optionalhook=True)
     def pytest_xdist_make_scheduler(self, config: pytest.Config) -> Lanes:
         """Replace xdist's own scheduler, whatever `--dist` says."""
-        from xdist.workermanage import parse_tx_spec_config  # imported late so that -p no:xdist works
-
         return Lanes(self, self._permits, len(parse_tx_spec_config(config)))
 
     @pytest.hookimpl(optionalhook=True)

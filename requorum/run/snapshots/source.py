@@ -48,6 +48,8 @@ from requorum.run.snapshots.search import (
     search_host,
     search_runs,
 )
+lazy from requorum.offline.salvage.inputs import open_inputs
+lazy from requorum.offline.salvage.inspection.member import find_database_damage, map_wal
 
 _IN_DIRECTORY = ("snapshot.db", "member/snap/db")
 """Where the data is in a directory that a recovery or an operator has saved."""
@@ -122,9 +124,6 @@ class SnapshotSource:
         """Raise SnapshotError if a member's database contradicts the WAL that is in `files`, or beside them."""
         if snapshot.has_checksum:
             return
-        from requorum.offline.salvage.inputs import open_inputs  # slow to import
-        from requorum.offline.salvage.inspection.member import find_database_damage, map_wal
-
         damage = ""
         # Files that `inspect` cannot open, such as those of a running etcd, say nothing against the database.
         with suppress(SnapshotError), reading(snapshot.label), ExitStack() as opened:

@@ -37,6 +37,9 @@ from requorum.run.undelete.changes import (
 )
 from requorum.run.undelete.pause import Pause
 from requorum.run.verdict import Verdict
+lazy from requorum.etcd.storage.kubernetes_namespaces import select_namespace
+lazy from requorum.etcd.storage.kubernetes_order import ROOTS, is_plain_data, order_keys
+lazy from requorum.run.undelete.rules import judge_existing, review_keys
 
 if TYPE_CHECKING:
     from requorum.run.undelete.facts import Keys, OldKeys
@@ -175,9 +178,6 @@ class BaseUndelete(Description[SomeRun_co]):
 
     def _select(self, member: str, old: Keys) -> list[Problem]:
         """Decide on each old key, and return the reasons to refuse."""
-        from requorum.etcd.storage.kubernetes_namespaces import select_namespace
-        from requorum.run.undelete.rules import judge_existing
-
         request, work = self._request, self._work
         now = self._old_keys.read_live(member, values=self._old_keys.may_have_objects)
         prefixes = tuple(map(os.fsencode, request.prefixes))
@@ -207,8 +207,6 @@ class BaseUndelete(Description[SomeRun_co]):
 
     def _order_writes(self, member: str) -> None:
         """Decide whether to stop Kubernetes' controller manager, on which the order of the keys depends."""
-        from requorum.etcd.storage.kubernetes_order import ROOTS, is_plain_data, order_keys
-
         work = self._work
         values = {pair.key: pair.value for pair in work.missing}
         is_needed = any(key.startswith(ROOTS) and not is_plain_data(key, value) for key, value in values.items())
@@ -272,8 +270,6 @@ class BaseUndelete(Description[SomeRun_co]):
 
     def _watch(self) -> list[Problem]:
         """Update the outcomes once the clients have had their time. Return a problem if no controller manager leads."""
-        from requorum.run.undelete.rules import review_keys
-
         work, host = self._work, self.run.current_diagnosis.survivor
         with progress.task("Watch the keys", host):
             problems = self._wait_for_collector()

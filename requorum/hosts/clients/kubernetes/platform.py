@@ -1,7 +1,7 @@
 """A Kubernetes control plane as a `Platform`."""
 
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, ClassVar
+from typing import ClassVar
 
 from requorum.common import invocation
 from requorum.common.wording import AfterLoss, Lasting, WithoutBump, WorkLeft
@@ -16,9 +16,8 @@ from requorum.hosts.recovery.run import Run
 from requorum.remote import Output, UnexpectedOutputError
 from requorum.run.change import Change
 from requorum.run.verdict import Verdict
-
-if TYPE_CHECKING:
-    from requorum.hosts.clients.kubernetes.fixture import ControlPlane
+lazy from requorum.hosts.clients.kubernetes.changes import StartComponents
+lazy from requorum.hosts.clients.kubernetes.fixture import ControlPlane
 
 _RESTART_WATCHERS = (
     "Requorum has restarted the control plane, but no other client of the API. On every other node, run:\n"
@@ -116,8 +115,6 @@ class KubernetesPlatform(Platform[Run]):
         plane = _control_plane_of(run)
         if plane is None or host not in plane.hosts or not plane.is_stacked(host):
             return []
-        from requorum.hosts.clients.kubernetes.changes import StartComponents
-
         return [change for change in plane.start([host]) if not isinstance(change, StartComponents)]
 
     def manual_tasks(self, run: Run) -> list[str]:
@@ -160,8 +157,6 @@ def _control_plane_of(run: Run) -> ControlPlane | None:
     """Return the fixture; None if no host has an API server that uses this etcd."""
     if not run.hosts(Role.KUBERNETES):
         return None
-    from requorum.hosts.clients.kubernetes.fixture import ControlPlane
-
     return ControlPlane(run)
 
 

@@ -2,7 +2,7 @@
 
 from dataclasses import dataclass
 from pathlib import PurePosixPath
-from typing import TYPE_CHECKING, ClassVar
+from typing import ClassVar
 
 from requorum.hosts.clients.openshift.facts import (
     AGAIN,
@@ -25,9 +25,8 @@ from requorum.remote import Output, UnexpectedOutputError
 from requorum.remote.answers import TIMEOUT_EXITS
 from requorum.run.change import Change
 from requorum.run.verdict import Verdict
-
-if TYPE_CHECKING:
-    from requorum.hosts.clients.openshift.fixture import Masters
+lazy from requorum.hosts.clients.openshift import operations
+lazy from requorum.hosts.clients.openshift.fixture import Masters
 
 
 @dataclass(frozen=True)
@@ -87,8 +86,6 @@ class OpenShiftPlatform(Platform[Run]):
         return masters.manual_tasks() if (masters := _masters_of(run)) else []
 
     def roll_back(self, facts: AnyFacts, *, restarts: bool) -> list[Change]:
-        from requorum.hosts.clients.openshift import operations
-
         return operations.roll_back(facts, restarts=restarts)
 
 
@@ -96,8 +93,6 @@ def _masters_of(run: Run) -> Masters | None:
     """Return the fixture; None if the inventory lists no master and the survey has found none."""
     if not run.inventory.master_names and not any(facts.machine.is_master for facts in run.reached.values()):
         return None
-    from requorum.hosts.clients.openshift.fixture import Masters
-
     return Masters(run)
 
 

@@ -47,6 +47,7 @@ from requorum.run.diagnosis import RepairWork
 from requorum.run.performance.findings import Relief
 from requorum.run.performance.procedure import PAUSE_WARNING
 from requorum.run.verdict import Verdict
+lazy from requorum.offline.salvage.inspection.space import advise_on_writers
 
 # The keys and values of the details that the repairs record in the marker. A resumed run reads them.
 _COMPACTED = "compacted on "
@@ -237,8 +238,6 @@ class FreeSpace(Repair):
 
     def describe_largest_keys(self, host: str, backup: BackupPaths) -> str:
         """Return the task that names what has filled the quota. A failure to find that out does not stop the repair."""
-        from requorum.offline.salvage.inspection.space import advise_on_writers
-
         try:
             return advise_on_writers(measure_backup(self.run.remotes[host], backup))
         except RemoteError as error:

@@ -4,7 +4,7 @@ import os
 import time
 from collections.abc import Callable, Collection, Iterator, Mapping
 from dataclasses import replace
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from requorum.audit.journal.records import SnapshotGiven
 from requorum.audit.report.terms import RECOVERY, RESTORE
@@ -39,11 +39,12 @@ from requorum.run.diagnosis import BumpPlan
 from requorum.run.patroni.plan import PatroniPlan
 from requorum.run.snapshots.found import describe_found
 from requorum.run.verdict import Verdict
+lazy from requorum.hosts.procedures.restore.configuration import advise_unpacking
+lazy from requorum.hosts.procedures.restore.salvage.replayer import Replayer
 lazy from requorum.run.raft_index import choose_index
-
-if TYPE_CHECKING:  # Every run consults this procedure, so whatever finds or reads a snapshot is imported on use.
-    from requorum.hosts.procedures.restore.salvage.replayer import Replayer
-    from requorum.run.snapshots.source import SnapshotSource
+lazy from requorum.run.snapshots.alternatives import DAMAGE_CODES, offer_alternative
+lazy from requorum.run.snapshots.search import search_backups, search_bucket
+lazy from requorum.run.snapshots.source import SnapshotSource
 
 
 class RestoreProcedure(Procedure):
@@ -56,8 +57,6 @@ class RestoreProcedure(Procedure):
     def _source(self) -> SnapshotSource | None:
         if not self.run.request.restore:
             return None
-        from requorum.run.snapshots.source import SnapshotSource
-
         return self.run.resources.get(SnapshotSource)
 
     @property
@@ -76,16 +75,11 @@ class RestoreProcedure(Procedure):
         """Start reading the snapshot. It is read only once."""
         run = self.run
         if run.request.restore and self._source is None:
-            from requorum.run.snapshots.source import SnapshotSource
-
             cluster, identities = run.inventory.cluster, run.inventory.backup.identities
             run.resources.put(SnapshotSource(run.request.restore, cluster, run.remotes, identities=identities))
 
     def advise_unconfigured(self, hosts: Collection[str]) -> str:
         """Return how to take the files from the given backup. If none is given and no member is left, list the backups."""
-        from requorum.hosts.procedures.restore.configuration import advise_unpacking
-        from requorum.run.snapshots.search import search_backups, search_bucket
-
         run = self.run
         if source := self._source:
             if problems := source.result()[1]:
@@ -115,8 +109,6 @@ class RestoreProcedure(Procedure):
 
     @property
     def _replayer(self) -> Replayer:
-        from requorum.hosts.procedures.restore.salvage.replayer import Replayer
-
         return self.run.resource(Replayer, Replayer)
 
     def _fetch_upload(self) -> Snapshot | None:
@@ -192,8 +184,6 @@ class RestoreProcedure(Procedure):
 
     def _with_alternative(self, diagnosis: HostDiagnosis) -> HostDiagnosis:
         """Offer another snapshot for a damaged or missing one. An unfinished restore can continue only with its own."""
-        from requorum.run.snapshots.alternatives import DAMAGE_CODES, offer_alternative
-
         run, problems = self.run, self._source.result()[1] if self._source else ()
         # The problem of a directory lists the snapshots in it already.
         is_missing = ":" not in run.request.restore and not os.path.exists(run.request.restore)

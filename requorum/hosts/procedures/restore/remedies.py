@@ -12,6 +12,7 @@ from requorum.hosts.diagnosis.verdict.result import HostDiagnosis
 from requorum.inventory import Inventory
 from requorum.remote import Remote
 from requorum.run.snapshots.found import describe_found
+lazy from requorum.run.snapshots import search
 
 
 def with_remedy(
@@ -55,8 +56,6 @@ def suggest_snapshots(
     )
     if old is None:
         return diagnosis
-    from requorum.run.snapshots import search  # Only this refusal needs it.
-
     searched = [f"{inventory.backup.directory} on the reached hosts", str(search.local_directory(inventory)), str(runs)]
     stored, failure = search.search_bucket(inventory)
     if isinstance(inventory.backup.to, S3Url) and not failure:

@@ -1,7 +1,6 @@
 """What the steps need from this subject. A host that starts a plain etcd imports nothing else of it."""
 
 import re
-from typing import TYPE_CHECKING
 
 from requorum.common.problems import Problem
 from requorum.hosts.facts.host import HostFacts
@@ -9,9 +8,7 @@ from requorum.hosts.recovery.fixtures.cluster import Cluster
 from requorum.hosts.recovery.roles import Role
 from requorum.hosts.runtimes.registry import runtime_of
 from requorum.run.change import Change
-
-if TYPE_CHECKING:
-    from requorum.hosts.procedures.scripts.facts import LauncherScripts
+lazy from requorum.hosts.procedures.scripts.facts import LauncherScripts
 
 _HOOK = re.compile(r"(?m)^[ \t]*Exec(StartPre|StartPost|Stop\w*)[ \t]*=")
 
@@ -41,7 +38,5 @@ def try_fence(cluster: Cluster, facts: HostFacts) -> list[Change]:
 
 
 def _scripts_of(cluster: Cluster, facts: HostFacts) -> LauncherScripts:
-    from requorum.hosts.procedures.scripts.facts import LauncherScripts
-
     harmless = cluster.run.inventory.host(facts.name).launching.harmless_scripts
     return LauncherScripts(cluster.run.remotes[facts.name], facts, harmless)

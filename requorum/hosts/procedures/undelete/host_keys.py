@@ -3,7 +3,6 @@
 from collections.abc import Iterator
 from itertools import pairwise
 from shlex import quote
-from typing import TYPE_CHECKING
 
 from requorum.common.request import UndeleteRequest
 from requorum.etcd.api.client import Pair
@@ -17,9 +16,7 @@ from requorum.hosts.survey.comparisons.hashes import page_bounds
 from requorum.offline.salvage.advice import UndeleteAdvice
 from requorum.remote import harmless
 from requorum.run.undelete.facts import Keys, OldKeys
-
-if TYPE_CHECKING:
-    from requorum.hosts.procedures.restore.salvage.replayer import Replayer
+lazy from requorum.hosts.procedures.restore.salvage.replayer import Replayer
 
 _ONE_PAGE = 16 << 20
 
@@ -57,9 +54,6 @@ class HostKeys(OldKeys):
                 yield f"{host}:{path}"
 
     def _from_replay(self) -> Keys | None:
-        # The other sources must not pay for this import.
-        from requorum.hosts.procedures.restore.salvage.replayer import Replayer
-
         request = self._request
         if self._replayer is None:
             self._replayer = Replayer(self._run, UndeleteAdvice(request))

@@ -18,6 +18,9 @@ from contextlib import contextmanager
 from typing import Any, NamedTuple
 from urllib.parse import quote, urlsplit
 
+lazy import boto3
+lazy from botocore.config import Config
+
 from requorum.common.parsing.location import S3Url
 from requorum.common.parsing.urls import HIDDEN
 from requorum.common.text import first_line
@@ -147,14 +150,14 @@ class S3Client:
 
     def __init__(self, url: S3Url, limits: Limits = NORMAL) -> None:
         try:
-            import boto3
+            open_session = boto3.Session  # This imports boto3.
         except ImportError:
             advice = f"{_PIP} boto3"
             raise StoreError(url, "S3 needs boto3 (the extra `requorum[s3]`), which is not installed", advice) from None
         for name in ("botocore", "urllib3"):  # they log tokens and URLs, which pytest would capture
             logging.getLogger(name).setLevel(logging.CRITICAL)
         with self.translated(url, "list"):
-            self._session = boto3.Session(region_name=os.environ.get("AWS_REGION") or None)
+            self._session = open_session(region_name=os.environ.get("AWS_REGION") or None)
         self._limits, self._lock = limits, threading.Lock()
         self._clients: dict[Limits, Any] = {}
 
@@ -183,8 +186,6 @@ class S3Client:
         return first_line(_TOKEN.sub(HIDDEN, redact(" ".join(message.split()))), 400)
 
     def _client(self, limits: Limits) -> Any:
-        from botocore.config import Config
-
         with self._lock:
             if limits not in self._clients:
                 config = Config(

@@ -20,6 +20,7 @@ from requorum.offline.salvage.inputs import describe_unopened
 from requorum.offline.salvage.inspection.comparison import Comparison
 from requorum.offline.salvage.inspection.member import Inspection
 from requorum.offline.salvage.inspection.space import list_keys, list_prefixes
+lazy from requorum.etcd.alarms import has_room, suggest_quota, warn_of_quota
 
 Row = tuple[str, str | list[str]]
 """A label, with prose or with lines that are not wrapped."""
@@ -166,9 +167,6 @@ def advise_on_quota(inputs: Sequence[Inspection], comparison: Comparison) -> Ite
     usage = shown.database.usage
     if db is None or usage is None or "NOSPACE" not in _alarms(shown):
         return
-    # This import would slow down every other inspection.
-    from requorum.etcd.alarms import has_room, suggest_quota, warn_of_quota
-
     quota = suggest_quota(db.size)
     yield Step(
         f"Restore it as that command says. Keep your quota if it is at least {size(quota)}; etcd's default is 2 GiB. "

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 
 from requorum.offline.backups.database_file import FileImage
 from requorum.offline.salvage.reading.selection import Selection
+lazy from requorum.offline.salvage.rebuild import open_sources
 
 if TYPE_CHECKING:
     from requorum.offline.salvage.reach import Reach
@@ -25,8 +26,6 @@ class Past:
 
     @cached_property
     def _reaches(self) -> list[Reach]:
-        from requorum.offline.salvage.rebuild import open_sources  # Most requests do not need this slow import.
-
         source = self._newest.source
         if not source.may_have_more_revisions:
             return []

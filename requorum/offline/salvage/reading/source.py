@@ -24,6 +24,8 @@ from requorum.offline.salvage.inputs import Input, describe_unopened, open_input
 from requorum.offline.salvage.inspection.comparison import compare
 from requorum.offline.salvage.inspection.histories import Histories, History
 from requorum.offline.salvage.inspection.member import Inspection, inspect_input
+lazy from requorum.offline.salvage.rebuild import open_sources
+lazy from requorum.offline.salvage.sources import find_writer
 
 _UNCOMMITTED = "a write to it in the WAL may not have been committed"
 
@@ -199,9 +201,6 @@ def _advice_for(path: Path, preferred: str) -> PathAdvice:
 
 def _salvage(source: Source, copies: Sequence[Inspection], files: ExitStack) -> Stretch:
     """Give the source the database that `requorum salvage` would choose or rescue. Return the entries after it."""
-    from requorum.offline.salvage.rebuild import open_sources  # Intact files do not need these slow imports.
-    from requorum.offline.salvage.sources import find_writer
-
     sources = files.enter_context(open_sources(source.inputs, source.advice))
     has_lost_keys = any(copy.may_have_lost_keys and copy.damage for copy in copies)
     chosen = sources.write_base(sources.rescue() if has_lost_keys else sources.choose(None))
