@@ -115,10 +115,11 @@ def run(args: argparse.Namespace) -> int:
     try:
         check_output(args.output)
         with ProgressDisplay(sys.stderr).running(), ExitStack() as cleanup:
-            if inventory:
-                inputs = fetch_inputs(inventory, cleanup)
-            else:
-                inputs = cleanup.enter_context(open_inputs(args.paths, identities))
+            inputs = (
+                fetch_inputs(inventory, cleanup)
+                if inventory
+                else cleanup.enter_context(open_inputs(args.paths, identities))
+            )
             check_output(args.output, inputs)
             unopened = describe_unopened(inputs)
             labels = [source.label for source in inputs]

@@ -15,6 +15,7 @@ from pathlib import PurePath
 from requorum.common.decisions import UNDECIDED, Decisions
 from requorum.common.options import DECISIONS, MODE_FLAGS, MODES
 from requorum.common.request import COMMAND, KEY_FILE, Request, key_file, program_of
+from requorum.common.shell import sh
 
 _current = Request()
 
@@ -113,7 +114,7 @@ def again(adding: Decisions) -> str:
         elif word.partition("=")[0] not in takes_value:
             kept.append(word)
     end = kept.index("--") if "--" in kept else len(kept)
-    return f"{shlex.join(kept[:end])} {_current.render(_current.decisions | adding)} {shlex.join(kept[end:])}".rstrip()
+    return sh(t"{kept[:end]:words} {_current.render(_current.decisions | adding):raw} {kept[end:]:words}").rstrip()
 
 
 def as_argument(path: object) -> str:

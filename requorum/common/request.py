@@ -9,6 +9,7 @@ from pathlib import PurePath
 from requorum.common.decisions import UNDECIDED, Decisions
 from requorum.common.options import FORKS, MODES, OPTIONS, UNDELETE_OPTIONS
 from requorum.common.parsing.utf8 import printable
+from requorum.common.shell import sh
 
 COMMAND = ("requorum",)
 MODULE = ("python", "-m", "requorum")
@@ -133,7 +134,9 @@ class Request:
             words += ["--defragment"] if self.defragment else []
             words += [f"--run-step={name}" for name in self.run_step]
             words += identity_arguments(self.identities)
-        return shlex.join(words) if mode == "checks" else f"{shlex.join(words)} {self.render(self.decisions)}".rstrip()
+        return (
+            shlex.join(words) if mode == "checks" else sh(t"{words:words} {self.render(self.decisions):raw}").rstrip()
+        )
 
     def render(self, decisions: Decisions) -> str:
         """Return flags for a command. pytest would load the conftest.py files above a path that is a word of its own."""

@@ -1,8 +1,10 @@
-"""Load the library's shell scripts, and hand values to them.
+"""Put values into shell commands, and load the library's shell scripts.
 
-A script is a `.sh` file beside the module that uses it. No value is ever pasted into its text.
+A short command is a template string. A script is a `.sh` file beside the module that uses it, and no value is ever
+pasted into its text.
 
 Example:
+    command = sh(t"rm -f -- {path}")
     script = shell_script("remote/probes/files.sh") + call("print_content", path)
 """
 
@@ -10,6 +12,8 @@ import re
 import shlex
 from functools import cache
 from pathlib import Path, PurePath
+from string.templatelib import Interpolation, Template
+from typing import Any
 
 _PACKAGE = Path(__file__).resolve().parents[1]
 _COMMENT_LINE = re.compile(r"^[ \t]*#( .*)?\n", re.MULTILINE)
@@ -30,15 +34,40 @@ def shell_script(path: str) -> str:
 
 def call(function: str, *arguments: Value) -> str:
     """Return the command that calls a shell function with these arguments. It does not end with a newline."""
-    return " ".join([function, *map(_quote, arguments)])
+    return " ".join([function, *map(quote, arguments)])
 
 
 def assign(**variables: Value) -> str:
     """Return the line that sets these shell variables, including its newline."""
-    return " ".join(f"{name}={_quote(value)}" for name, value in variables.items()) + "\n"
+    return " ".join(f"{name}={quote(value)}" for name, value in variables.items()) + "\n"
 
 
-def _quote(value: Value) -> str:
+def sh(template: Template) -> str:
+    """Return the text of a template string, with each value quoted as one word for a shell.
+
+    `{values:words}` makes one word of each item. `{text:raw}` inserts shell code, or the prose of a message, unchanged.
+
+    Example:
+        sh(t"{CTL:raw}ctl member remove {member_id} {options:words}")
+    """
+    return "".join(part if isinstance(part, str) else _render(part) for part in template)
+
+
+def _render(field: Interpolation[Any]) -> str:
+    match field.format_spec:
+        case "":
+            return quote(field.value)
+        case "words":
+            return " ".join(map(quote, field.value))
+        case "raw":
+            return str(field.value)
+    raise ValueError(f"expected `words` or `raw` after {field.expression}, found {field.format_spec!r}")
+
+
+def quote(value: Value) -> str:
+    """Return a value as one word for a shell. Anything but a `Value`, such as None or a list, is a mistake."""
+    if not isinstance(value, Value):
+        raise TypeError(f"expected a text, a number or a path, found {type(value).__name__}")
     if isinstance(value, bool):
         value = "yes" if value else ""
     return shlex.quote(str(value))

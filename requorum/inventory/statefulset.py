@@ -2,7 +2,6 @@
 
 import os
 import re
-import shlex
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 from pathlib import Path
@@ -10,6 +9,7 @@ from typing import ClassVar
 
 import yaml
 
+from requorum.common.shell import sh
 from requorum.inventory import Inventory
 from requorum.inventory.launching import read_settings
 from requorum.inventory.login import read_auth
@@ -81,7 +81,7 @@ class Target:
     def command(self, *words: str) -> str:
         """Return a kubectl command as a line of advice. It has any context, because it is run outside the pod."""
         target = replace(self, service_account=not self.context)
-        return f"  {shlex.join([*target.kubectl, *words])}"
+        return sh(t"  {[*target.kubectl, *words]:words}")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -14,6 +14,7 @@ from dataclasses import dataclass, replace
 from requorum.common import invocation
 from requorum.common.decisions import Decisions
 from requorum.common.parsing.urls import host_of
+from requorum.common.shell import sh
 from requorum.common.wording import command, lines
 from requorum.etcd.alarms import NOSPACE, can_keep_history, suggest_quota, warn_of_quota
 from requorum.etcd.api.member_names import member_names
@@ -214,7 +215,7 @@ class Instructions:
             commands.append(shlex.join(["install", "-D", "-m", "600", token_file, f"{settings.server_dir}/token"]))
         if not settings.join_url:  # If the reset fails, even its own address keeps it from bootstrapping.
             commands += self._point(target, others[0] if others else target)
-        commands.append(f"mkdir -p {shlex.quote(settings.server_dir)}/db")
+        commands.append(sh(t"mkdir -p {settings.server_dir}/db"))
         return commands
 
     def _describe_lost(self) -> str:
@@ -356,11 +357,11 @@ class Instructions:
             f"test ! -e {aside}",  # The same commands, pasted again later, must not take away the new data.
             # The server may have been started since the survey.
             *_stop(server, is_certain=True),
-            f"mkdir -p {shlex.quote(str(backups))}",
+            sh(t"mkdir -p {backups}"),
             f'tar -chzf "$(mktemp {archive})" {copied}',
             *preparation,
             f"mkdir -p -m 700 {aside}",
-            f"mv {shlex.join(moved)} {aside}",
+            sh(t"mv {moved:words} {aside:raw}"),
         ]
 
     def _point(self, server: Server, target: Server, accepted: Sequence[Server] = ()) -> list[str]:
@@ -444,7 +445,7 @@ def _define_reset(server: Server, upload: str, log: str) -> list[str]:
     flags = [f"{flag}=" for flag in server.settings.emptied_flags]
     # If S3 is configured, k3s would look for the snapshot there.
     flags += ["--etcd-s3=false", "--cluster-reset", f"--cluster-reset-restore-path={upload}"]
-    script = f'exec "$@" {shlex.join(flags)} > {shlex.quote(log)} 2>&1'
+    script = sh(t'exec "$@" {flags:words} > {log} 2>&1')
     # An empty ExecStart only clears the earlier ones, so it stays. A prefix such as `-` is dropped.
     insert_script = rf"s|^ *ExecStart *= *[-+!]*\([^ ]\)|ExecStart=/bin/sh {_RESET_SCRIPT} \1|"
     # These specifiers would otherwise stand for the name of the copy.
@@ -452,7 +453,7 @@ def _define_reset(server: Server, upload: str, log: str) -> list[str]:
     edit = shlex.join(["sed", "-e", insert_script, "-e", keep_name])
     overrides = r"\n[Service]\nType=oneshot\nRestart=no\nTimeoutStartSec=0\n"
     return [
-        f"printf '%s\\n' {shlex.quote(script)} > {_RESET_SCRIPT}",
+        sh(t"printf '%s\\n' {script} > {_RESET_SCRIPT:raw}"),
         f"install -m 600 /dev/null {_RESET_UNIT_FILE}",
         f"systemctl cat {unit} | {edit} > {_RESET_UNIT_FILE}",
         f"grep -q {_RESET_SCRIPT} {_RESET_UNIT_FILE}",
@@ -471,7 +472,7 @@ def _run_reset(log: str) -> list[str]:
         f"(trap '{cleanup}' EXIT; systemctl start {_RESET_UNIT} || true)",
         f"tail -n 3 {log}",
         # An interrupted reset exits with 0 too.
-        f"grep -qF {shlex.quote(RESET_DONE)} {log}",
+        sh(t"grep -qF {RESET_DONE} {log:raw}"),
     ]
 
 
@@ -512,12 +513,12 @@ def _configure(server: Server, name: str, value: str) -> list[str]:
     # Without the plus sign, this would replace the user's other arguments for etcd.
     line = f'etcd-arg+: ["{QUOTA}={value}"]' if name == QUOTA else f"{name}: {value}"
     if name not in settings.fixed_by_flag:
-        return [f"mkdir -p {shlex.quote(directory)}", f"echo {shlex.quote(line)} > {file}"]
+        return [sh(t"mkdir -p {directory}"), sh(t"echo {line} > {file:raw}")]
     if name != "server":  # The server keeps needing this value.
         return _edit_flag(server, name, value)
     former = FORMER_FLAG + (settings.former_join_url or settings.fixed_by_flag[name])
-    write = f"printf '%s\\n' {shlex.join([line, former])} > {file}"
-    return [f"mkdir -p {shlex.quote(directory)}", write, *_edit_flag(server, name, value)]
+    write = sh(t"printf '%s\\n' {[line, former]:words} > {file:raw}")
+    return [sh(t"mkdir -p {directory}"), write, *_edit_flag(server, name, value)]
 
 
 def _edit_flag(server: Server, name: str, value: str) -> list[str]:

@@ -2,7 +2,6 @@
 
 import posixpath
 import re
-import shlex
 import tempfile
 from collections.abc import Mapping, Sequence
 from contextlib import ExitStack, closing, suppress
@@ -12,6 +11,7 @@ from pathlib import Path
 
 from requorum.common import invocation
 from requorum.common.problems import Problem
+from requorum.common.shell import sh
 from requorum.common.wording import command, lines
 from requorum.etcd.storage.backend import read_db
 from requorum.etcd.storage.errors import DataError
@@ -115,7 +115,7 @@ class Copies:
         label = f"{server.name}:{path}"
         if path != server.snapshot:
             return self._fetch_member(server, path, label)
-        file = self._fetch(server, f"cat -- {shlex.quote(path)}", posixpath.basename(path))
+        file = self._fetch(server, sh(t"cat -- {path}"), posixpath.basename(path))
         with suppress(SnapshotError):  # The directory may also have other files.
             source = self._cleanup.enter_context(open_inputs([file]))[0]
             return inspect_input(replace(source, label=label), self._cleanup)

@@ -15,6 +15,7 @@ from dataclasses import dataclass, field
 import yaml
 
 from requorum.common.parsing import bounded_yaml
+from requorum.common.shell import sh
 from requorum.etcd.config.command import Files
 from requorum.etcd.config.model import ConfigError
 from requorum.etcd.config.systemd import Service, specifiers_of
@@ -144,7 +145,7 @@ class Settings:
         """The commands that show the end of the server's log, and of its etcd's."""
         commands = [f"journalctl -u {self.unit} -n 100 --no-pager"]
         if self.log_file:
-            commands = [f"tail -n 100 {shlex.quote(self.log_file)}"]
+            commands = [sh(t"tail -n 100 {self.log_file}")]
         if self.distribution.has_etcd_pod:
             commands.append(f"tail -n 100 {POD_LOGS}/*.log")
         return commands
@@ -178,7 +179,7 @@ def read_settings(remote: Remote, program: str, unit: str) -> Settings:
     # Here the variable wins.
     config_file = _last(variables, "config") or dict(flags).get("config") or distribution.config_file
     # The pattern names the file itself, and then its drop-ins that end with .yaml or .yml in any case.
-    configs = _read_files(remote, f"{shlex.quote(config_file)}{{,.d/*.[yY]?([aA])[mM][lL]}}")
+    configs = _read_files(remote, sh(t"{config_file}{{,.d/*.[yY]?([aA])[mM][lL]}}"))
     own_drop_ins = {own[1]: own[0] for own in map(_OWN_DROP_IN.fullmatch, configs) if own}
     users_configs = {path: text for path, text in configs.items() if path not in own_drop_ins.values()}
     values = _combine(variables, configs, flags)
@@ -300,7 +301,7 @@ def _parse_token_files(paths: Sequence[str], texts: Mapping[str, str]) -> dict[s
 
 
 def _read_unit(remote: Remote, unit: str) -> Service:
-    listed = remote.run(f"systemctl show {shlex.quote(unit)} -p FragmentPath -p DropInPaths").stdout
+    listed = remote.run(sh(t"systemctl show {unit} -p FragmentPath -p DropInPaths")).stdout
     properties = dict(line.partition("=")[::2] for line in listed.splitlines())
     if "FragmentPath" not in properties:
         raise SettingsError(f"systemd did not describe {unit}. {Needed.SERVICE.value}")

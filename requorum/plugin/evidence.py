@@ -6,7 +6,6 @@ The renderers are imported late, to keep the start fast.
 import fcntl
 import importlib
 import os
-import shlex
 import shutil
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
@@ -21,6 +20,7 @@ from requorum.audit.integrity.sign import KEY_VARIABLE, Signer, SigningError, ch
 from requorum.audit.journal.file import MAX_BYTES, SEAL, JournalError
 from requorum.audit.journal.records import Ended
 from requorum.common import invocation
+from requorum.common.shell import sh
 from requorum.inventory.ssh_client import home
 from requorum.plugin.alluredir import alluredir_of
 from requorum.plugin.output.layout import labelled
@@ -193,5 +193,5 @@ def _unwritten_report(directory: Path, error: Exception) -> str:
 
 def _advised(command: str, directory: Path) -> str:
     """Return a subcommand, ready to paste. Where pytest runs from a checkout, `requorum` may not be installed."""
-    arguments = f"{command} {shlex.quote(str(directory))}"
+    arguments = sh(t"{command:raw} {directory}")
     return f"  {invocation.subcommand(arguments) if invocation.is_command() else f'python -m requorum {arguments}'}"

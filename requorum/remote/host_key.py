@@ -8,7 +8,6 @@ import binascii
 import fnmatch
 import hashlib
 import hmac
-import shlex
 import subprocess
 import tempfile
 from collections.abc import Iterable, Sequence
@@ -20,6 +19,7 @@ from cryptography.exceptions import InvalidSignature, UnsupportedAlgorithm
 from cryptography.hazmat.primitives.serialization import SSHCertificate, SSHCertificateType
 
 from requorum.common.parsing.text_file import NotTextError, decode_text
+from requorum.common.shell import sh
 from requorum.remote import certificate
 from requorum.remote.endpoint import Endpoint
 from requorum.remote.errors import ChangedHostKeyError, RemoteError, UnknownHostKeyError
@@ -232,7 +232,7 @@ def _untrusted(endpoint: Endpoint, key: paramiko.PKey, known: KnownKeys, shown: 
     kind = key.get_name()
     known_hosts = next(iter(endpoint.known_hosts), Path("~/.ssh/known_hosts"))
     names = endpoint.alias or ",".join(with_port(name, endpoint.port) for name in endpoint.names)
-    trust = f"echo {shlex.quote(f'{names} {certificate.as_line(key.asbytes())}')} >> {known_hosts}"
+    trust = sh(t"echo {f'{names} {certificate.as_line(key.asbytes())}'} >> {known_hosts:raw}")
     compare = (
         f"Compare the fingerprint on the console of {endpoint.host}:\n"
         "for k in /etc/ssh/ssh_host_*_key.pub; do ssh-keygen -lf $k; done\n"
@@ -254,7 +254,9 @@ def _untrusted(endpoint: Endpoint, key: paramiko.PKey, known: KnownKeys, shown: 
         endpoint.host,
         expected=f"the {kind} key known for {known.name} from {entry.file} line {entry.line}",
         found=f"{shown} differs from the known key {fingerprint(entry.blob)}{note}",
-        advice="The host may have been reinstalled, or its address may now belong to another machine.\n"
-        "Otherwise the connection may be intercepted.\n"
-        f"{compare}\nssh-keygen -R {shlex.quote(known.name)} -f {entry.file} && {trust}",
+        advice=sh(
+            t"The host may have been reinstalled, or its address may now belong to another machine.\n"
+            t"Otherwise the connection may be intercepted.\n"
+            t"{compare:raw}\nssh-keygen -R {known.name} -f {entry.file:raw} && {trust:raw}"
+        ),
     )

@@ -8,10 +8,9 @@ The file is locked with flock while a change is applied and while a run claims i
 line still belongs to its own run.
 """
 
-import shlex
 from dataclasses import dataclass
 
-from requorum.common.shell import call, shell_script
+from requorum.common.shell import call, sh, shell_script
 
 PATH = "/run/lock/requorum.lock"
 HOURS = 12
@@ -93,7 +92,7 @@ def claim(owner: Owner, expected: str) -> str:
 
     The script kills the previous holder, prints its reply and becomes the new holder, until its standard input closes.
     """
-    return _claim_script(owner, f'[ "$line" = {shlex.quote(expected)} ]')
+    return _claim_script(owner, sh(t'[ "$line" = {expected} ]'))
 
 
 def claim_again(owner: Owner, still_active: str) -> str:

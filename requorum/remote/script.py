@@ -14,7 +14,7 @@ import shlex
 from collections.abc import Mapping, Sequence
 from typing import TypeVar
 
-from requorum.common.shell import assign, shell_script
+from requorum.common.shell import assign, sh, shell_script
 from requorum.remote import lock as hostlock
 from requorum.remote import watch
 from requorum.remote.result import Output, as_text
@@ -84,7 +84,7 @@ def _prologue(mark: str) -> str:
 
 def exports(variables: Mapping[str, str]) -> str:
     """Return the line that exports these variables to a script and its children; empty if there are none."""
-    words = [f"{name}={shlex.quote(value)}" for name, value in variables.items()]
+    words = [sh(t"{name:raw}={value}") for name, value in variables.items()]
     return f"export {' '.join(words)}\n" if words else ""
 
 
@@ -188,7 +188,7 @@ def batch(scripts: Sequence[str], *, mark: str, seconds: float, private: str = "
     def job(number: int, script: str) -> str:
         if private and private in script:
             return f"{private}=${private} " + shlex.join(["rq_job", str(number), f"export -n {private}\n{script}"])
-        return f"rq_job {number} {shlex.quote(script)}"
+        return sh(t"rq_job {number:raw} {script}")
 
     jobs = (f"{job(number, script)} &" for number, script in enumerate(scripts))
     # One byte more than the cap shows that a stream was truncated.

@@ -3,6 +3,7 @@
 import shlex
 from collections.abc import Iterator, Sequence
 
+from requorum.common.shell import sh
 from requorum.inventory.model import Host
 from requorum.remote.endpoint import resolve
 from requorum.remote.sudo import uses_sudo
@@ -33,7 +34,7 @@ def archive_commands(host: Host, operands: Sequence[str], archive: str) -> list[
     commands = []
     if uses_sudo(host):
         # sudo may need a terminal for its password, and may record its output. So the data takes a file instead.
-        pack = f"umask 077 && touch {file} && {shlex.join(['sudo', 'tar', '-chzf', archive, *operands])}"
+        pack = sh(t"umask 077 && touch {file:raw} && {['sudo', 'tar', '-chzf', archive, *operands]:words}")
         if host.is_local:
             return [f"({pack})"]
         commands.append(shlex.join(["ssh", "-t", *ssh_options(host), host.name, pack]))

@@ -13,13 +13,12 @@ It must leave no process behind: that would inherit a copy of the error stream, 
 """
 
 import re
-import shlex
 from collections.abc import Iterable
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
 from requorum.common import progress
-from requorum.common.shell import shell_script
+from requorum.common.shell import sh, shell_script
 
 if TYPE_CHECKING:
     from requorum.remote.channel import Sink
@@ -56,7 +55,7 @@ def with_watch(script: str) -> str:
 def watch_read(title: str, total: int | str, script: str) -> str:
     """Return a complete script that runs `script` and reports the bytes that it reads. `total` may be a shell word."""
     heading = f"{script.splitlines()[0]}\n" if script.startswith("#: ") else f"#: {title[:1].lower()}{title[1:]}\n"
-    return f"{heading}{WATCH}\nrq_work() {{\n{script}\n}}\nrq_watch_read {shlex.quote(title)} {total} rq_work"
+    return sh(t"{heading:raw}{WATCH:raw}\nrq_work() {{\n{script:raw}\n}}\nrq_watch_read {title} {total:raw} rq_work")
 
 
 @dataclass(frozen=True, slots=True)

@@ -44,9 +44,9 @@ def recall_history(run: BaseRun, continued: Collection[str]) -> SiteHistory:
         return latest if latest.pending and run.is_idle else new
     if diagnosis.verdict is Verdict.UNFINISHED and set(diagnosis.joiners) & set(latest.missing):
         return latest  # A host that the recovery has left out rejoins.
-    if latest.recoveries and not latest.has_begun:  # It ended before it wrote a marker.
-        if any(directory.name in latest.recoveries for directory in find_earlier_runs(run.folder)):
-            return latest
+    has_no_marker = latest.recoveries and not latest.has_begun  # It ended before it wrote one.
+    if has_no_marker and any(directory.name in latest.recoveries for directory in find_earlier_runs(run.folder)):
+        return latest
     return new
 
 

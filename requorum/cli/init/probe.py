@@ -4,9 +4,9 @@ from collections.abc import Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 from dataclasses import dataclass, replace
-from shlex import quote
 
 from requorum.cli.init.draft import Draft, DraftHost
+from requorum.common.shell import sh
 from requorum.hosts.launchers.facts.runtime import MASTER_CONFIG
 from requorum.remote import LoginRefusedError, Remote, RemoteError
 from requorum.remote.prepare import prepare_logins
@@ -14,7 +14,7 @@ from requorum.remote.prepare import prepare_logins
 PROBE_SECONDS = 5
 """The deadline for connecting. It is shorter than a run's: dead hosts are expected, and their settings can be inferred."""
 _CONCURRENT = 16
-_IS_MASTER = f"[ -e {quote(MASTER_CONFIG)} ]"
+_IS_MASTER = sh(t"[ -e {MASTER_CONFIG} ]")
 
 
 @dataclass(frozen=True, slots=True)

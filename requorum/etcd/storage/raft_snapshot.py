@@ -6,11 +6,11 @@ ConfState. The data in between is the whole v2 store, so the membership is read 
 
 import base64
 import re
-import shlex
 from collections.abc import Iterable
 from contextlib import suppress
 from dataclasses import dataclass
 
+from requorum.common.shell import sh
 from requorum.etcd.storage.errors import DataError
 from requorum.etcd.storage.protobuf import parse, varint
 from requorum.etcd.storage.wal.segment import crc32c
@@ -40,12 +40,12 @@ def command(snap_dir: str, wal_dir: str) -> str:
 
     It then lists the names of the files in both directories that are not empty, one per line.
     """
-    return f"""cd {shlex.quote(snap_dir)} || exit 1
-for snap in $(ls | grep '^[0-9a-f]*-[0-9a-f]*[.]snap$' | sort | tail -n {_NEWEST}); do
+    return sh(t"""cd {snap_dir} || exit 1
+for snap in $(ls | grep '^[0-9a-f]*-[0-9a-f]*[.]snap$' | sort | tail -n {_NEWEST:raw}); do
   size=$(stat -c %s "$snap") || continue
-  echo "$snap $size $(head -c {_HEAD} "$snap" | base64 -w0) $(tail -c {_TAIL} "$snap" | base64 -w0)"
+  echo "$snap $size $(head -c {_HEAD:raw} "$snap" | base64 -w0) $(tail -c {_TAIL:raw} "$snap" | base64 -w0)"
 done
-find -L . {shlex.quote(wal_dir)} -maxdepth 1 -ignore_readdir_race -type f -size +0 -printf '%f\\n'"""
+find -L . {wal_dir} -maxdepth 1 -ignore_readdir_race -type f -size +0 -printf '%f\\n'""")
 
 
 def newest(output: str, settled: int) -> ConfState | None:

@@ -6,7 +6,7 @@ from typing import Protocol, runtime_checkable
 
 from requorum.common.parsing.backup_names import SUMS
 from requorum.common.progress import seconds_for
-from requorum.common.shell import assign, call, shell_script
+from requorum.common.shell import assign, call, sh, shell_script
 from requorum.hosts.changes.base import BACKUP_GLOB, ScriptChange, quote
 from requorum.hosts.changes.sandbox import STOP
 from requorum.hosts.facts.host import HostFacts
@@ -72,10 +72,10 @@ class CopyTree(ScriptChange):
     """Have the running member hash its keys meanwhile. If its database has not changed, save that in `KEYS_HASH`."""
 
     def describe(self) -> str:
-        return f"cp -a {quote(self.source)}/. {quote(self.to)}/"
+        return sh(t"cp -a {self.source}/. {self.to}/")
 
     def test(self) -> str:
-        return f"[ -f {quote(self.to)}/{SUMS} ]"
+        return sh(t"[ -f {self.to}/{SUMS:raw} ]")
 
     def act(self) -> str:
         return self._copy_tree("copy_until_equal")
@@ -108,12 +108,14 @@ class CopyConfiguration(CopyTree):
 
     def describe(self) -> str:
         files = " ".join(map(quote, (*self.required, *self.optional)))
-        return f"cp -aL --parents {files} {quote(self.to)}/{OTHER_FILES}/\n{super().describe()}    (if it exists)"
+        return sh(
+            t"cp -aL --parents {files:raw} {self.to}/{OTHER_FILES:raw}/\n{super().describe():raw}    (if it exists)"
+        )
 
     def act(self) -> str:
         fill = [call("fill_configuration_copy", self.source, f"{self.to}.part/{OTHER_FILES}")]
         for need, paths in (("required", self.required), ("optional", self.optional), ("withheld", self.withheld)):
-            fill += [f"{need} {quote(path)} {location(path)}" for path in paths]
+            fill += [sh(t"{need:raw} {path} {location(path):raw}") for path in paths]
         return shell_script("hosts/changes/copy_configuration.sh") + self._copy_tree(" ".join(fill))
 
 
@@ -127,7 +129,7 @@ class RemovePartialCopies(ScriptChange):
         return f"rm -r {' '.join(map(quote, self.paths))}"
 
     def test(self) -> str:
-        return " && ".join(f"[ ! -e {quote(path)} ]" for path in self.paths)
+        return " && ".join(sh(t"[ ! -e {path} ]") for path in self.paths)
 
     def act(self) -> str:
         return f"""{STOP}
@@ -157,10 +159,10 @@ class SaveSnapshot(ScriptChange):
     """Run `snapshot status` while the file is hashed, and save its output in `STATUS`."""
 
     def describe(self) -> str:
-        return f"etcdctl snapshot save {quote(self.to)}/snapshot.db"
+        return sh(t"etcdctl snapshot save {self.to}/snapshot.db")
 
     def test(self) -> str:
-        return f"[ -f {quote(self.to)}/{SUMS} ]"
+        return sh(t"[ -f {self.to}/{SUMS:raw} ]")
 
     def act(self) -> str:
         return self._save_with(call("save_snapshot_by_etcdctl", round(self.seconds)))
@@ -218,10 +220,10 @@ class SavePodLog(ScriptChange):
     to: str
 
     def describe(self) -> str:
-        return f"save the pod's log to {quote(self.to)}/etcd.log"
+        return sh(t"save the pod's log to {self.to}/etcd.log")
 
     def test(self) -> str:
-        return f"[ -f {quote(self.to)}/{SUMS} ]"
+        return sh(t"[ -f {self.to}/{SUMS:raw} ]")
 
     def act(self) -> str:
         to, part = quote(self.to), quote(f"{self.to}.part")

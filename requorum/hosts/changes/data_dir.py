@@ -6,7 +6,7 @@ Invariant: other programs' files stay in the data directory. A launcher may dele
 from dataclasses import dataclass, field, replace
 
 from requorum.common.parsing.backup_names import BACKUP_PREFIX
-from requorum.common.shell import assign, call, shell_script
+from requorum.common.shell import assign, call, sh, shell_script
 from requorum.hosts.changes.base import BACKUP_GLOB, HAS_LABELS, LABELLED, ScriptChange, quote
 from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.facts.shell import NEEDED
@@ -25,13 +25,13 @@ MOVE_FUNCTIONS = (
 
 def _define_movable(names: tuple[str, ...]) -> str:
     """Return the shell function `movable`, which is `contents` for only these names, or for all if there are none."""
-    tests = " -o ".join(f"-name {quote(name)}" for name in names) or "-true"
+    tests = " -o ".join(sh(t"-name {name}") for name in names) or "-true"
     return f'{MOVE_FUNCTIONS}movable() {{ contents "$1" \\( {tests} \\) "${{@:2}}"; }}\n'
 
 
 def list_movable(directory: str, names: tuple[str, ...] = ()) -> str:
     """Return a command that prints what `MoveAside` would move."""
-    return f"{_define_movable(names)}[ ! -d {quote(directory)} ] || movable {quote(directory)} || exit\n"
+    return sh(t"{_define_movable(names):raw}[ ! -d {directory} ] || movable {directory} || exit\n")
 
 
 @dataclass(frozen=True)
@@ -42,19 +42,19 @@ class CreateDataDir(ScriptChange):
     owner: str
 
     def describe(self) -> str:
-        return f"install -d -m 0700 -o {quote(self.owner)} {quote(self.path)}"
+        return sh(t"install -d -m 0700 -o {self.owner} {self.path}")
 
     def test(self) -> str:
-        return f"[ -d {quote(self.path)} ]"
+        return sh(t"[ -d {self.path} ]")
 
     def act(self) -> str:
         # The directory gets its name last, so that a kill cannot leave it with the wrong owner.
-        return f"""path={quote(self.path)} owner={quote(self.owner)}
+        return sh(t"""path={self.path} owner={self.owner}
 [ ! -L "$path" ] || {{ echo "$path is a symlink to a directory that does not exist" >&2; return 1; }}
 group=$(id -g "$owner" 2>/dev/null || echo 0) && install -d -m 0700 -o "$owner" -g "$group" "$path.requorum.new" &&
   mv -T "$path.requorum.new" "$path" || return 1
-if {LABELLED}; then restorecon "$path"; fi
-sync "$(dirname "$path")\""""
+if {LABELLED:raw}; then restorecon "$path"; fi
+sync "$(dirname "$path")\"""")
 
     def after(self, facts: HostFacts) -> HostFacts:
         return replace(facts, machine=replace(facts.machine, data_exists=True))
@@ -70,17 +70,17 @@ class GiveDirectory(ScriptChange):
     mode: str = "u=rwx,go="
 
     def describe(self) -> str:
-        return f"chown {quote(self.owner)} {quote(self.path)} && chmod {self.mode} {quote(self.path)}"
+        return sh(t"chown {self.owner} {self.path} && chmod {self.mode:raw} {self.path}")
 
     def test(self) -> str:
-        return f'[ -n "$(find -H {quote(self.path)} -maxdepth 0 -user {quote(self.owner)} -perm -u=rwx 2>/dev/null)" ]'
+        return sh(t'[ -n "$(find -H {self.path} -maxdepth 0 -user {self.owner} -perm -u=rwx 2>/dev/null)" ]')
 
     def act(self) -> str:
         # The owner comes last, so that a change that was killed does not count as applied.
-        return f"""path={quote(self.path)}
-mkdir -p "$path" && chmod {self.mode} "$path" || return 1
-if {LABELLED} && [[ $(stat -L -c %C "$path") =~ :(unlabeled|file)_t ]]; then restorecon -R "$path/"; fi
-chown -- {quote(self.owner)} "$path" && sync "$path\""""
+        return sh(t"""path={self.path}
+mkdir -p "$path" && chmod {self.mode:raw} "$path" || return 1
+if {LABELLED:raw} && [[ $(stat -L -c %C "$path") =~ :(unlabeled|file)_t ]]; then restorecon -R "$path/"; fi
+chown -- {self.owner} "$path" && sync "$path\"""")
 
     def after(self, facts: HostFacts) -> HostFacts:
         provisions = facts.machine.provisions
@@ -108,8 +108,8 @@ class MoveAside(ScriptChange):
 
     def describe(self) -> str:
         if self.names:
-            return f"mv {quote(self.data_dir)}/member {quote(self.to)}/    (only etcd's own files)"
-        return f"mv {quote(self.data_dir)}/* {quote(self.to)}/    (all but {BACKUP_GLOB}, lost+found)"
+            return sh(t"mv {self.data_dir}/member {self.to}/    (only etcd's own files)")
+        return sh(t"mv {self.data_dir}/* {self.to}/    (all but {BACKUP_GLOB:raw}, lost+found)")
 
     def test(self) -> str:
         data_dir, to = quote(self.data_dir), quote(self.to)
@@ -144,11 +144,11 @@ class MoveBack(ScriptChange):
 
     def describe(self) -> str:
         moved = "member" if self.names else "*"
-        clear = f"mv {quote(self.data_dir)}/{moved} {quote(self.after_it)}/    (if it is not empty)"
-        return f"{clear}\nmv {quote(self.aside)}/<the first pass>/* {quote(self.data_dir)}/"
+        clear = sh(t"mv {self.data_dir}/{moved:raw} {self.after_it}/    (if it is not empty)")
+        return sh(t"{clear:raw}\nmv {self.aside}/<the first pass>/* {self.data_dir}/")
 
     def test(self) -> str:
-        return f'{_define_movable(self.names)}[ -z "$(passes {quote(self.aside)})" ]'
+        return sh(t'{_define_movable(self.names):raw}[ -z "$(passes {self.aside})" ]')
 
     def act(self) -> str:
         functions = IS_RUNNING + shell_script("hosts/changes/move_back.sh")

@@ -10,8 +10,9 @@ from typing import BinaryIO, Protocol, cast
 
 from requorum.common.files import atomic_file
 from requorum.common.parsing.backup_names import SUMS
+from requorum.common.shell import sh
 from requorum.hosts.changes.archive import ArchiveWriter, find_fault
-from requorum.hosts.changes.base import ScriptChange, quote
+from requorum.hosts.changes.base import ScriptChange
 from requorum.remote.channel import Sink
 from requorum.remote.watch import STALL_SECONDS, watch_read
 from requorum.run.change import ChangeFailedError, Shell
@@ -58,21 +59,21 @@ class FetchTree(ScriptChange):
     """The longest time without progress."""
 
     def describe(self) -> str:
-        return f"fetch {quote(self.source)} to {quote(self.to)}"
+        return sh(t"fetch {self.source} to {self.to}")
 
     def test(self) -> str:
-        return f"[ -f {quote(self.source)}/{SUMS} ]"
+        return sh(t"[ -f {self.source}/{SUMS:raw} ]")
 
     def act(self) -> str:
         return self._command(compressed=self.size <= SMALL_BYTES)
 
     def _command(self, *, compressed: bool) -> str:
         """Return the script that prints the archive. Its reads from the disk yield to etcd's."""
-        tar = f"$yielding tar -C {quote(self.source)} -S -b 128 -cf - ."
+        tar = sh(t"$yielding tar -C {self.source} -S -b 128 -cf - .")
         script = f"""set -o pipefail
 yielding=nice; ! ionice -c 2 -n 7 true 2>/dev/null || yielding="nice ionice -c 2 -n 7"
 {tar}{" | nice gzip -1" if compressed else ""}"""
-        return watch_read("Fetch the backup", f'"$(du -sb {quote(self.source)} | cut -f 1)"', script)
+        return watch_read("Fetch the backup", sh(t'"$(du -sb {self.source} | cut -f 1)"'), script)
 
     def do(self, shell: Shell) -> bool:
         """Fetch the archive unless an intact one exists. Raises as `download` does."""

@@ -9,7 +9,7 @@ from typing import ClassVar
 from requorum.common.parsing.diff import unified_hunks
 from requorum.common.parsing.file_secrets import redact_env_file
 from requorum.common.parsing.yaml_secrets import redact_yaml
-from requorum.common.shell import call, shell_script
+from requorum.common.shell import call, sh, shell_script
 from requorum.etcd.config.traced import Span, join
 from requorum.hosts.changes.base import (
     HAS_LABELS,
@@ -71,7 +71,7 @@ class WriteFile(ClientChange):
         old, new = (_bytes(text).decode("utf-8", "backslashreplace") for text in (self.before or "", self.content))
         hunks = unified_hunks(old, new, str if self.is_generated else self._redact)
         if not hunks:
-            return f"write {quote(self.path)}"
+            return sh(t"write {self.path}")
         source = self.path if self.before is not None else "/dev/null"
         return redact("\n".join([f"--- {source}", f"+++ {self.path}", *hunks]).rstrip())
 
@@ -80,7 +80,7 @@ class WriteFile(ClientChange):
         return redact_yaml(text) if self.path.endswith((".yaml", ".yml", ".json")) else redact_env_file(text)
 
     def test(self) -> str:
-        return f'[ "$(sha256sum 2>/dev/null < {self._target()})" = {quote(_sha(self.content) + "  -")} ]'
+        return sh(t'[ "$(sha256sum 2>/dev/null < {self._target():raw})" = {_sha(self.content) + "  -"} ]')
 
     def _target(self) -> str:
         """Return the shell word for the file to write."""
@@ -93,9 +93,9 @@ class WriteFile(ClientChange):
     def act(self) -> str:
         guard = ""
         if self.before is not None:
-            guard = f"""[ "$(sha256sum < "$path")" = {quote(_sha(self.before) + "  -")} ] || {{
+            guard = sh(t"""[ "$(sha256sum < "$path")" = {_sha(self.before) + "  -"} ] || {{
   echo "$path has changed since it was read: it is being edited outside Requorum" >&2; return 1; }}
-"""
+""")
         # printf is a builtin, so only the script itself could show the content in `ps` and in sudo's log.
         heading = "" if self.is_generated else UNLISTED
         written = f"printf %s {base64.b64encode(_bytes(self.content)).decode()} | base64 -d"
@@ -125,16 +125,16 @@ class RemoveFile(ClientChange):
         return self.path
 
     def describe(self) -> str:
-        return f"rm {quote(self.path)}"
+        return sh(t"rm {self.path}")
 
     def test(self) -> str:
-        return f"[ ! -e {quote(self.path)} ] && [ ! -L {quote(self.path)} ]"
+        return sh(t"[ ! -e {self.path} ] && [ ! -L {self.path} ]")
 
     def act(self) -> str:
-        return f"""folder=$(dirname {quote(self.path)})
-rm -f {quote(self.path)} && sync "$folder" || return 1
+        return sh(t"""folder=$(dirname {self.path})
+rm -f {self.path} && sync "$folder" || return 1
 rmdir "$folder" 2>/dev/null  # if the directory is empty now, it was Requorum's too
-return 0"""
+return 0""")
 
     def after(self, facts: Facts) -> Facts:
         if isinstance(facts, HostFacts):
@@ -166,9 +166,9 @@ class RemoveUnfinished(ClientChange):
         return f"rm *{UNFINISHED} under {', '.join(map(quote, self.places))}{beside}"
 
     def _find(self) -> str:
-        beside = (f'"$(readlink -m {quote(path)})"{UNFINISHED}' for path in self.files)
+        beside = (sh(t'"$(readlink -m {path})"{UNFINISHED:raw}') for path in self.files)
         starts = " ".join([*map(quote, self.places), *beside])
-        return f"find -H {starts} -xdev -type f -name {quote(f'*{UNFINISHED}')} 2>/dev/null"
+        return sh(t"find -H {starts:raw} -xdev -type f -name {f'*{UNFINISHED}'} 2>/dev/null")
 
     def test(self) -> str:
         return f'[ -z "$({self._find()})" ]'
@@ -239,11 +239,11 @@ class AssembleFile(ScriptChange):
     def describe(self) -> str:
         sources = dict.fromkeys(part.path for part in self.parts if isinstance(part, Span))
         new = [line for part in self.parts if isinstance(part, str) for line in part.strip().splitlines()]
-        heading = f"write {quote(self.path)}" + (f" from {', '.join(sources)}, with:" if sources else ":")
+        heading = sh(t"write {self.path}") + (f" from {', '.join(sources)}, with:" if sources else ":")
         return "\n".join([heading, *(f"+{line}" for line in new)])
 
     def test(self) -> str:
-        return f'[ "$(sha256sum 2>/dev/null < {quote(self.path)})" = "{self.sha256}  -" ]'
+        return sh(t'[ "$(sha256sum 2>/dev/null < {self.path})" = "{self.sha256:raw}  -" ]')
 
     def act(self) -> str:
         functions = HAS_LABELS + shell_script("hosts/changes/assemble_file.sh")
@@ -260,12 +260,12 @@ class AssembleFile(ScriptChange):
         commands = []
         for part in self.parts:
             if isinstance(part, str):
-                commands.append(f"printf %s {quote(part)}")
+                commands.append(sh(t"printf %s {part}"))
             elif part.path in self.generated:
                 content = _bytes(self.generated[part.path])[part.start : part.end]
-                commands.append(f"printf %s {quote(base64.b64encode(content).decode())} | base64 -d")
+                commands.append(sh(t"printf %s {base64.b64encode(content).decode()} | base64 -d"))
             else:
-                commands.append(f"head -c {part.end} {quote(part.path)} | tail -c +{part.start + 1}")
+                commands.append(sh(t"head -c {part.end:raw} {part.path} | tail -c +{part.start + 1:raw}"))
         return " && ".join(commands)
 
 
@@ -281,16 +281,16 @@ class RestoreFile(ScriptChange):
     """The checksum of the file to replace. A file with any other content is left alone."""
 
     def describe(self) -> str:
-        return f"cp -a {quote(self.backup)} {quote(self.path)}"
+        return sh(t"cp -a {self.backup} {self.path}")
 
     def test(self) -> str:
         path, backup = location(self.path), quote(self.backup)
-        return f"""[ "$(sha256sum 2>/dev/null < {path})" = {quote(self.sha256 + "  -")} ] &&
-  [ "$(stat -L -c '%u:%g %a' {path})" = "$(stat -L -c '%u:%g %a' {backup})" ]"""
+        return sh(t"""[ "$(sha256sum 2>/dev/null < {path:raw})" = {self.sha256 + "  -"} ] &&
+  [ "$(stat -L -c '%u:%g %a' {path:raw})" = "$(stat -L -c '%u:%g %a' {backup:raw})" ]""")
 
     def act(self) -> str:
         functions = shell_script("hosts/changes/restore_file.sh")
-        return f"""{functions}path={location(self.path)} backup={quote(self.backup)}
-require_restorable_file "$path" "$backup" {quote(self.instead)} {quote(self.sha256)} || return 1
+        return sh(t"""{functions:raw}path={location(self.path):raw} backup={self.backup}
+require_restorable_file "$path" "$backup" {self.instead} {self.sha256} || return 1
 [ -L "$path" ] && path=$(readlink -f "$path")
-{atomic_copy('"$backup"', '"$path"', beside(self.path))}"""
+{atomic_copy('"$backup"', '"$path"', beside(self.path)):raw}""")

@@ -9,8 +9,8 @@ run, but a reboot ends it.
 import shlex
 from dataclasses import dataclass
 
-from requorum.common.shell import shell_script
-from requorum.hosts.changes.base import ScriptChange, quote
+from requorum.common.shell import sh, shell_script
+from requorum.hosts.changes.base import ScriptChange
 from requorum.hosts.facts import marker
 from requorum.hosts.facts.without_member import GUARD
 from requorum.hosts.launchers.facts.observed import START_OUTPUT
@@ -74,7 +74,7 @@ class TryStart(ScriptChange):
 
     def act(self) -> str:
         arguments = shlex.join([self.command, self.stop_command, START_OUTPUT, str(self.patience)])
-        variables = f"etcd_directory={quote(self.directory)}"
+        variables = sh(t"etcd_directory={self.directory}")
         return f"{_functions()}{variables}\ntry_start {arguments} || exit 1\nhas_passed=yes"
 
 
@@ -95,8 +95,8 @@ class RunStopCommand(ScriptChange):
         return f'{IS_RUNNING}[ -n "${{has_run-}}" ] && ! etcd_lives'
 
     def act(self) -> str:
-        return f"""{LAUNCH}
-found() {{ echo "etcd is still running after this stop command:" {quote(self.command)}; }}
-run_stop_command {quote(self.command)}
-rm -f {GUARD}/unasked  # What the guard has killed so far may have been this launcher's.
-has_run=yes"""
+        return sh(t"""{LAUNCH:raw}
+found() {{ echo "etcd is still running after this stop command:" {self.command}; }}
+run_stop_command {self.command}
+rm -f {GUARD:raw}/unasked  # What the guard has killed so far may have been this launcher's.
+has_run=yes""")

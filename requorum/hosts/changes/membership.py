@@ -5,7 +5,7 @@ from collections.abc import Callable
 from dataclasses import dataclass, replace
 from urllib.parse import urlsplit
 
-from requorum.common.shell import shell_script
+from requorum.common.shell import sh, shell_script
 from requorum.etcd.api.responses import Member
 from requorum.etcd.api.timeouts import SLOW_REQUEST_SECONDS
 from requorum.hosts.changes.base import ScriptChange, quote
@@ -22,7 +22,7 @@ class MemberChange(ScriptChange):
 
     def listed(self) -> str:
         """Return a command that prints this member's line: `ID, status, name, peer URLs, client URLs, learner`."""
-        return f"ctl member list | grep -F -- {quote(', ' + ','.join(self.peer_urls) + ', ')}"
+        return sh(t"ctl member list | grep -F -- {', ' + ','.join(self.peer_urls) + ', '}")
 
     def with_retries(self, command: str, *transient_errors: str) -> str:
         """Return shell code that repeats a command while etcd refuses membership changes, as it does briefly after a join.
@@ -32,7 +32,7 @@ class MemberChange(ScriptChange):
         errors = ("unhealthy cluster", "not enough started members", *transient_errors)
         return (
             shell_script("hosts/changes/member_retries.sh")
-            + f"transient_member_errors=({shlex.join(errors)})\n"
+            + sh(t"transient_member_errors=({errors:words})\n")
             + f"PATIENCE={SLOW_REQUEST_SECONDS}s retry_member_change {int(self.seconds)} {command}"
         )
 
@@ -51,7 +51,7 @@ class AddMember(MemberChange):
 
     def describe(self) -> str:
         flag = " --learner" if self.learner else ""
-        return f"etcdctl member add {quote(self.name)}{flag} --peer-urls={quote(','.join(self.peer_urls))}"
+        return sh(t"etcdctl member add {self.name}{flag:raw} --peer-urls={','.join(self.peer_urls)}")
 
     def test(self) -> str:
         return f"{self.listed()} >/dev/null"
@@ -59,7 +59,7 @@ class AddMember(MemberChange):
     def act(self) -> str:
         flag = "--learner" if self.learner else ""
         return self.with_retries(
-            f"ctl member add {quote(self.name)} {flag} --peer-urls={quote(','.join(self.peer_urls))}",
+            sh(t"ctl member add {self.name} {flag:raw} --peer-urls={','.join(self.peer_urls)}"),
             "too many learner members",
         )
 
@@ -83,7 +83,7 @@ class PromoteMember(MemberChange):
     """The learner's client URLs, without loopback addresses."""
 
     def describe(self) -> str:
-        return f"etcdctl member promote <ID of {quote(self.name)}>"
+        return sh(t"etcdctl member promote <ID of {self.name}>")
 
     def test(self) -> str:
         return f"{self.listed()} | grep -q ', started, .*, false$'"
@@ -93,9 +93,9 @@ class PromoteMember(MemberChange):
         urls = map(urlsplit, (*self.peer_urls, *self.client_urls))
         addresses = shlex.join(f"{url.hostname}/{url.port}" for url in urls)
         promote = f'promote_if_listening "$id" {addresses}'
-        return f"""{functions}id=$({self.listed()} | cut -d, -f1)
-[ -n "$id" ] || {{ echo "no member has the peer URL "{quote(",".join(self.peer_urls))} >&2; return 1; }}
-{self.with_retries(promote, "is not listening", "in sync with leader")}"""
+        return sh(t"""{functions:raw}id=$({self.listed():raw} | cut -d, -f1)
+[ -n "$id" ] || {{ echo "no member has the peer URL "{",".join(self.peer_urls)} >&2; return 1; }}
+{self.with_retries(promote, "is not listening", "in sync with leader"):raw}""")
 
     def after(self, facts: HostFacts) -> HostFacts:
         def promoted(member: Member) -> Member:

@@ -3,7 +3,7 @@
 from abc import abstractmethod
 from dataclasses import dataclass
 
-from requorum.common.shell import assign, call, shell_script
+from requorum.common.shell import assign, call, sh, shell_script
 from requorum.hosts.changes.base import ScriptChange, quote
 from requorum.hosts.changes.data_dir import MOVE_FUNCTIONS
 from requorum.hosts.launchers.facts.process import IS_RUNNING
@@ -20,7 +20,7 @@ class _PutBack(ScriptChange):
     seconds = 120
 
     def test(self) -> str:
-        return f"[ -f {quote(self.aside)}/complete ]"
+        return sh(t"[ -f {self.aside}/complete ]")
 
     def act(self) -> str:
         functions = MOVE_FUNCTIONS + shell_script("hosts/changes/put_back.sh")
@@ -48,7 +48,7 @@ class PutBackCopy(_PutBack):
 
     def describe(self) -> str:
         source, snap = quote(self.source), quote(f"{self.data_dir}/member/snap")
-        return f"cp -p {source}/snap/* {snap}/ && cp -p {source}/wal/*.wal {quote(self.wal_dir)}/"
+        return sh(t"cp -p {source:raw}/snap/* {snap:raw}/ && cp -p {source:raw}/wal/*.wal {self.wal_dir}/")
 
     def _put_back(self) -> str:
         return IS_RUNNING + shell_script("hosts/changes/put_back_copy.sh") + call("put_back_copy", self.source)
@@ -67,7 +67,7 @@ class PutBackOpenFiles(_PutBack):
     """The start time of the process in clock ticks. It guards against a reused process ID."""
 
     def describe(self) -> str:
-        copy = f"cp /proc/{self.pid}/fd/<database and WAL> {quote(self.data_dir)}/member/"
+        copy = sh(t"cp /proc/{self.pid:raw}/fd/<database and WAL> {self.data_dir}/member/")
         return f"kill -STOP {self.pid} && {copy} && kill -KILL {self.pid}"
 
     def _put_back(self) -> str:

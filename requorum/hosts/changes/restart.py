@@ -3,8 +3,8 @@
 import shlex
 from dataclasses import dataclass, field, replace
 
-from requorum.common.shell import assign, call, shell_script
-from requorum.hosts.changes.base import ScriptChange, quote
+from requorum.common.shell import assign, call, sh, shell_script
+from requorum.hosts.changes.base import ScriptChange
 from requorum.hosts.changes.service import api_from_data, started
 from requorum.hosts.changes.start_log import WATCH_LOG
 from requorum.hosts.facts.host import HostFacts
@@ -32,12 +32,12 @@ class GiveData(ScriptChange):
 
     def describe(self) -> str:
         paths = shlex.join(self.paths)
-        return f"chown -R {quote(self.owner)} {paths} && chmod -R u+rwX {paths}"
+        return sh(t"chown -R {self.owner} {paths:raw} && chmod -R u+rwX {paths:raw}")
 
     @property
     def _find(self) -> str:
-        wrong = f"! -user {quote(self.owner)} -o ! -perm -u=rw -o -type d ! -perm -u=x"
-        return rf"find -H {shlex.join(self.paths)} ! -type l \( {wrong} \)"
+        wrong = sh(t"! -user {self.owner} -o ! -perm -u=rw -o -type d ! -perm -u=x")
+        return sh(rt"find -H {self.paths:words} ! -type l \( {wrong:raw} \)")
 
     def test(self) -> str:
         return f'wrong=$({self._find} -print -quit) && [ -z "$wrong" ]'
@@ -45,8 +45,8 @@ class GiveData(ScriptChange):
     def act(self) -> str:
         # The trailing slash follows a directory that is itself a symlink. The journal keeps the list of old owners.
         paths = shlex.join(f"{path}/" for path in self.paths)
-        return f"""{self._find} -printf 'was %u:%g %m %p\\n' || return 1
-chmod -R u+rwX {paths} && chown -R -- {quote(self.owner)} {paths} && sync {paths}"""
+        return sh(t"""{self._find:raw} -printf 'was %u:%g %m %p\\n' || return 1
+chmod -R u+rwX {paths:raw} && chown -R -- {self.owner} {paths:raw} && sync {paths:raw}""")
 
     def after(self, facts: HostFacts) -> HostFacts:
         return replace(facts, machine=replace(facts.machine, wrong_owner=""))

@@ -8,9 +8,9 @@ found by its working directory.
 
 from collections.abc import Sequence
 
-from requorum.common.shell import assign, call, shell_script
+from requorum.common.shell import assign, call, sh, shell_script
 from requorum.etcd.storage.expected_state import WITH_LEASES
-from requorum.hosts.changes.base import define, quote
+from requorum.hosts.changes.base import define
 from requorum.hosts.launchers.facts.runtime import ETCD, FIND, TOOLS
 from requorum.remote.probes.disk import MEASURE
 from requorum.run.change import ChangeFailedError
@@ -57,8 +57,8 @@ def prepare(scratch: str, owner: str, version: str, loading: int) -> str:
         loading: Extra seconds to load the database.
     """
     functions = shell_script("hosts/changes/sandbox_prepare.sh")
-    return f"""{functions}export scratch={scratch} limit={SECONDS + loading}
-prepare_sandbox_directory {owner} {quote(version)} || return 1"""
+    return sh(t"""{functions:raw}export scratch={scratch:raw} limit={SECONDS + loading:raw}
+prepare_sandbox_directory {owner:raw} {version} || return 1""")
 
 
 def require_room(disk: str, database: int) -> str:
@@ -87,8 +87,8 @@ def keep(data: str, name: str, client_urls: Sequence[str]) -> str:
     The data must be that of a single member, unless the flags force etcd. It publishes that member's name and client
     URLs, and is stopped cleanly.
     """
-    return f"""export kept_data={data} kept_name={quote(name)} kept_urls={quote(",".join(client_urls))}
-chown -R "$uid:$gid" "$kept_data" || return 1"""
+    return sh(t"""export kept_data={data:raw} kept_name={name} kept_urls={",".join(client_urls)}
+chown -R "$uid:$gid" "$kept_data" || return 1""")
 
 
 def answer(flags: str = "", tls_if: str = "false", *, syncs: bool = True) -> str:

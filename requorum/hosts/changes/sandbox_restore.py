@@ -1,6 +1,7 @@
 """Shell code that restores a snapshot or a database in the sandbox, for example to hash it. It leaves nothing behind."""
 
 from requorum.common import progress
+from requorum.common.shell import sh
 from requorum.etcd.storage.backend import Db
 from requorum.etcd.versions import capabilities
 from requorum.hosts.changes import sandbox
@@ -51,13 +52,13 @@ def restore(path: str, *, checks_hash: bool = False, identity: str = _ALONE, tit
     """
     watch = f'rq_watch_size "{title}" {size} "$scratch/data/member/snap" ' if title else ""
     skip = "" if checks_hash else " --skip-hash-check"
-    return f"""rm -r "$scratch/data" && cd "$scratch" || return 1
-{watch}restore {quote(path)}{skip} --data-dir "$scratch/data" {identity} > log 2>&1 || {{
-  echo {quote(NOT_RESTORED)} >&2
+    return sh(t"""rm -r "$scratch/data" && cd "$scratch" || return 1
+{watch:raw}restore {path}{skip:raw} --data-dir "$scratch/data" {identity:raw} > log 2>&1 || {{
+  echo {NOT_RESTORED} >&2
   grep -E -m 3 '^(Error|panic|expected)|fatal' log >&2 || tail -n 3 log >&2
   return 1
 }}
-cd / || return 1"""
+cd / || return 1""")
 
 
 def answer(query: str, *, auth_enabled: bool) -> str:

@@ -4,11 +4,11 @@ from dataclasses import dataclass, field, replace
 from pathlib import PurePosixPath
 from typing import ClassVar
 
-from requorum.common.shell import assign, call, shell_script
+from requorum.common.shell import assign, call, sh, shell_script
 from requorum.etcd.api.responses import Api, Member, MemberList, Status
 from requorum.etcd.config.unit_force import COPIES, ENVIRONMENT, last_drop_in
 from requorum.etcd.storage.membership import voter_ids_of
-from requorum.hosts.changes.base import ScriptChange, define, quote
+from requorum.hosts.changes.base import ScriptChange, define
 from requorum.hosts.changes.config import force_only_once
 from requorum.hosts.changes.image_pulls import WITHOUT_PULLS
 from requorum.hosts.changes.start_log import WATCH_LOG
@@ -141,10 +141,10 @@ class ReloadUnits(ScriptChange):
 
     def test(self) -> str:
         unit = PurePosixPath(self.drop_in).parent.name.removesuffix(".d")
-        return f"""shown=$(systemctl show {unit} -p DropInPaths -p NeedDaemonReload -p LoadState)
+        return sh(t"""shown=$(systemctl show {unit:raw} -p DropInPaths -p NeedDaemonReload -p LoadState)
 shown=" ${{shown//[=$'\\n']/ }} "
 [[ $shown == *' LoadState masked '* ]] ||
-[[ $shown == *' NeedDaemonReload no '* && $shown {"==" if self.present else "!="} *{quote(f" {self.drop_in} ")}* ]]"""
+[[ $shown == *' NeedDaemonReload no '* && $shown {"==" if self.present else "!=":raw} *{f" {self.drop_in} "}* ]]""")
 
     def act(self) -> str:
         return "systemctl daemon-reload"

@@ -3,6 +3,7 @@
 from dataclasses import dataclass, replace
 
 from requorum.common.parsing.file_secrets import redact_file
+from requorum.common.shell import sh
 from requorum.hosts.changes.base import ScriptChange, quote
 from requorum.hosts.changes.files import WriteFile
 from requorum.hosts.facts.client_host import Facts
@@ -52,13 +53,13 @@ class ReloadSettings(ScriptChange):
         return "systemctl daemon-reload"
 
     def test(self) -> str:
-        return f"""[ -n "$reloaded" ] || return 1
-case $(systemctl show {quote(self.unit)} -p LoadState) in LoadState=loaded|LoadState=masked) ;; *) return 1;; esac"""
+        return sh(t"""[ -n "$reloaded" ] || return 1
+case $(systemctl show {self.unit} -p LoadState) in LoadState=loaded|LoadState=masked) ;; *) return 1;; esac""")
 
     def act(self) -> str:
-        return f"""systemctl daemon-reload || return 1
+        return sh(t"""systemctl daemon-reload || return 1
 reloaded=yes
-holds || {{ systemctl show {quote(self.unit)} -p LoadState -p LoadError >&2; return 1; }}"""
+holds || {{ systemctl show {self.unit} -p LoadState -p LoadError >&2; return 1; }}""")
 
 
 @dataclass(frozen=True)
@@ -68,10 +69,10 @@ class UnsetManagerVariable(ScriptChange):
     variable: str
 
     def describe(self) -> str:
-        return f"systemctl unset-environment {quote(self.variable)}"
+        return sh(t"systemctl unset-environment {self.variable}")
 
     def test(self) -> str:
-        return f'shown=$(systemctl show-environment) && ! grep -q {quote(f"^{self.variable}=")} <<< "$shown"'
+        return sh(t'shown=$(systemctl show-environment) && ! grep -q {f"^{self.variable}="} <<< "$shown"')
 
     def act(self) -> str:
         return self.describe()

@@ -4,7 +4,7 @@ import base64
 from dataclasses import dataclass, replace
 from typing import cast
 
-from requorum.common.shell import assign, call, shell_script
+from requorum.common.shell import assign, call, sh, shell_script
 from requorum.etcd.storage.errors import DataError
 from requorum.etcd.storage.expected_state import PACKED, Prediction, parse_pages, unpacked
 from requorum.etcd.storage.replayed import PendingWrites
@@ -81,9 +81,9 @@ class CommitWal(ScriptChange):
 
     def describe(self) -> str:
         append = self.append
-        return (
-            f"append a hard state to {quote(self.wal_dir)}/{append.segment} at byte {append.offset}: {append.record.hex()}\n"
-            f"save the original segment as {quote(self._saved)}"
+        return sh(
+            t"append a hard state to {self.wal_dir}/{append.segment:raw} at byte {append.offset:raw}: {append.record.hex():raw}\n"
+            t"save the original segment as {self._saved}"
         )
 
     @property
@@ -124,9 +124,9 @@ class VerifyOnCopy(ScriptChange):
     """Extra seconds for the sandbox to load the database."""
 
     def describe(self) -> str:
-        return (
-            f"copy the data to {quote(self.scratch)}, with the record; start etcd there with --force-new-cluster in its own "
-            f"network namespace; compare the keys with the prediction from the WAL; remove the copy"
+        return sh(
+            t"copy the data to {self.scratch}, with the record; start etcd there with --force-new-cluster in its own "
+            t"network namespace; compare the keys with the prediction from the WAL; remove the copy"
         )
 
     def test(self) -> str:
@@ -140,7 +140,7 @@ class VerifyOnCopy(ScriptChange):
             ask = sandbox.changes_since(self.prediction.db.revision)
         # Without a password, only a certificate gives access to a copy that has authentication enabled.
         tls_if = '[ -z "$etcd_login" ]' if needs_login else "false"
-        copied_segment = f'"$scratch"/data/member/wal/{quote(self.append.segment)}'
+        copied_segment = sh(t'"$scratch"/data/member/wal/{self.append.segment}')
         steps = [
             "set -o pipefail",
             # The input is read first, so that no other command can consume it.
@@ -204,10 +204,10 @@ class RestoreWal(ScriptChange):
     """The directory of the originals, named SEGMENT.LENGTH. If they were restored manually, it is just removed."""
 
     def describe(self) -> str:
-        return f"mv {quote(self.aside)}/*.wal.* to their names in {quote(self.wal_dir)}/"
+        return sh(t"mv {self.aside}/*.wal.* to their names in {self.wal_dir}/")
 
     def test(self) -> str:
-        return f"[ ! -d {quote(self.aside)} ]"
+        return sh(t"[ ! -d {self.aside} ]")
 
     def act(self) -> str:
         functions = IS_RUNNING + _WRITTEN_SINCE + shell_script("hosts/changes/wal_restore.sh")

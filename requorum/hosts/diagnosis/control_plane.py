@@ -1,8 +1,8 @@
 """How an operator restarts the control plane of a kubeadm node, and renews its certificates."""
 
 import posixpath
-import shlex
 
+from requorum.common.shell import sh
 from requorum.common.wording import command, lines
 from requorum.hosts.facts.pki.kubeadm_pki import KubeadmPki
 
@@ -26,7 +26,7 @@ def advise_renewal(pki: KubeadmPki | None) -> str:
     renew = "kubeadm certs renew all"
     if pki and pki.others:
         names = dict.fromkeys(posixpath.basename(path).removesuffix(".crt") for path, _ in pki.others)
-        renew = f"for name in {shlex.join(names)}; do kubeadm certs renew $name; done"
+        renew = sh(t"for name in {names:words}; do kubeadm certs renew $name; done")
     return lines(
         "As root, on one host at a time, renew the certificates and restart the control plane:",
         command(renew),

@@ -5,6 +5,7 @@ import shlex
 from collections.abc import Iterable
 
 from requorum.common import invocation
+from requorum.common.shell import sh
 from requorum.common.wording import command, lines
 from requorum.etcd.config.model import EtcdConfig
 from requorum.etcd.restore import Restore
@@ -25,7 +26,7 @@ def etcdctl(conf: EtcdConfig, arguments: str, path: str = "") -> str:
     program = f"ETCDCTL_API=3 {shlex.quote(path) if path else _etcdctl_path(conf)}"
     path_of = conf.file
     if conf.launch and conf.is_unpublished:  # The client port can be reached only inside the container.
-        program = f"docker exec -e ETCDCTL_API=3 {shlex.quote(conf.launch.container)} etcdctl"
+        program = sh(t"docker exec -e ETCDCTL_API=3 {conf.launch.container} etcdctl")
         path_of = conf.file_for_etcd
     options = {
         "endpoints": next(iter(conf.local_client_urls), ""),
@@ -33,7 +34,7 @@ def etcdctl(conf: EtcdConfig, arguments: str, path: str = "") -> str:
         "cert": path_of(f"{prefix}cert-file"),
         "key": path_of(f"{prefix}key-file"),
     }
-    flags = [f"--{name}={shlex.quote(value)}" for name, value in options.items() if value]
+    flags = [sh(t"--{name:raw}={value}") for name, value in options.items() if value]
     return command(" ".join([program, arguments, *flags]))
 
 
@@ -52,7 +53,7 @@ def read_only_advice(mounts: Iterable[str]) -> str:
         "The kernel makes a file system read-only after a disk error, so read its log first:",
         command("dmesg | tail -n 50"),
         "If the disk and its file system are sound, run:",
-        *(command(f"mount -o remount,rw {shlex.quote(mount)}") for mount in mounts),
+        *(command(sh(t"mount -o remount,rw {mount}")) for mount in mounts),
     )
 
 

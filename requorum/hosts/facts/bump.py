@@ -5,12 +5,12 @@ until the old data serves again, so it is discarded unless the swap has begun. O
 """
 
 import base64
-import shlex
 from collections.abc import Iterable
 from contextlib import suppress
 from dataclasses import dataclass
 from typing import Literal
 
+from requorum.common.shell import sh
 from requorum.etcd.api.responses import Hash, parse_hash
 from requorum.etcd.bump import DatabaseBump
 from requorum.etcd.restore import Restore
@@ -164,11 +164,11 @@ def v2_data_command(snap_dir: str, wal_dir: str) -> str:
 
     It searches the Raft snapshots for such nodes, and the WAL for such writes. So a deleted key can still count.
     """
-    script = rf"""#: look for v2 keys
+    script = sh(rt"""#: look for v2 keys
 shopt -s nullglob
-cat /dev/null {shlex.quote(snap_dir)}/*.snap {shlex.quote(wal_dir)}/*.wal | tr -s '\0' |
-  LC_ALL=C grep -cazP '{V2_NODE}|{V2_WRITE}' > /dev/null
-if [ "${{PIPESTATUS[*]}}" = '0 0 1' ]; then echo no; else echo yes; fi"""
+cat /dev/null {snap_dir}/*.snap {wal_dir}/*.wal | tr -s '\0' |
+  LC_ALL=C grep -cazP '{V2_NODE:raw}|{V2_WRITE:raw}' > /dev/null
+if [ "${{PIPESTATUS[*]}}" = '0 0 1' ]; then echo no; else echo yes; fi""")
     return watch_read("Look for v2 keys", 0, script)
 
 

@@ -7,12 +7,12 @@ which snapshot the cluster with a given ID came from. It also records the last r
 """
 
 import json
-import shlex
 from collections.abc import Iterable
 from dataclasses import asdict, dataclass, fields
 from typing import Any
 
 from requorum.audit.decoding import decode
+from requorum.common.shell import sh
 from requorum.etcd.bump import DatabaseBump
 from requorum.etcd.config import env_file
 from requorum.etcd.config.editable import checksums
@@ -213,7 +213,7 @@ class Marker:
 def marker_test(recovery: str) -> str:
     """Return a shell test that succeeds if the host has the marker of this recovery."""
     line = f'"recovery": {json.dumps(recovery)}'
-    return f"grep -qF {shlex.quote(line)} {PATH} 2>/dev/null"
+    return sh(t"grep -qF {line} {PATH:raw} 2>/dev/null")
 
 
 def id_of(line: str) -> int:

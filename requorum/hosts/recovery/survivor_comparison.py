@@ -10,6 +10,7 @@ from requorum.audit.journal.records import StoreMeasured
 from requorum.common import invocation
 from requorum.common.consent import LossKind, flags_for
 from requorum.common.problems import Problem
+from requorum.common.shell import sh
 from requorum.common.wording import command as command_line
 from requorum.etcd.storage.backend import read_db
 from requorum.etcd.storage.errors import DataError
@@ -77,7 +78,7 @@ def _read_forced_copy(cluster: Cluster) -> ForcedCopy | None:
     if cluster.marker.database_bump is None:
         return None
     remote = cluster.run.remotes[cluster.survivor.name]
-    command = f"cat {shlex.quote(forced_copy_path(cluster))}"  # not recorded: the output has keys
+    command = sh(t"cat {forced_copy_path(cluster)}")  # not recorded: the output has keys
     copy = parse_forced_copy(remote.run(command, seconds=30).stdout)
     return copy if copy and cluster.survivor.status.revision >= copy.bumped else None
 
@@ -134,7 +135,7 @@ def find_in_last_copy(cluster: Cluster, kind: Literal["data", "v2"], file: str, 
     """
     paths = cluster.backup
     remote = cluster.run.remotes[host or cluster.survivor.name]
-    directory, glob = shlex.quote(str(paths.directory)), f"etcd-{kind}-*{shlex.quote(paths.recovery)}/{file}"
+    directory, glob = shlex.quote(str(paths.directory)), sh(t"etcd-{kind:raw}-*{paths.recovery}/{file:raw}")
     listing = remote.run(harmless(f"cd {directory} && ls -d {glob} 2>/dev/null || true"), seconds=30)
     pattern = re.compile(rf"etcd-{kind}-(?:(\d+)\.(\d+)-)?{re.escape(paths.recovery)}/{file}")
     copies = [match for line in listing.stdout.splitlines() if (match := pattern.fullmatch(line.strip()))]

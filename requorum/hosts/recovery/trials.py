@@ -4,13 +4,12 @@ Invariant: a trial removes what it creates, takes no lock, and reads none of the
 the recovery itself, so that the two cannot disagree.
 """
 
-import shlex
 from collections import defaultdict
 from pathlib import PurePosixPath
 
 from requorum.common.parsing.backup_names import WORKSPACE_PREFIX
 from requorum.common.problems import Problem
-from requorum.common.shell import shell_script
+from requorum.common.shell import sh, shell_script
 from requorum.common.wording import lines
 from requorum.hosts.changes import sandbox
 from requorum.hosts.diagnosis.preflight.requirements import check_etcdutl, check_sandbox
@@ -50,13 +49,13 @@ def requirement_notes(facts: HostFacts) -> list[str]:
 def command(facts: HostFacts, backup: PurePosixPath) -> str:
     """Return the command whose output `parse` reads."""
     arguments = [f"{backup}/{WORKSPACE_PREFIX}XXXXXX", TOOLS, facts.machine.etcd_version, _engine_of(facts)]
-    return f"""#: try what a recovery needs, and leave nothing behind
-{TOOL}{sandbox.SAME}{sandbox.STOP}{sandbox.INSIDE}{DIRECTORY_FUNCTIONS}{IS_DORMANT_FUNCTION}
+    return sh(t"""#: try what a recovery needs, and leave nothing behind
+{TOOL:raw}{sandbox.SAME:raw}{sandbox.STOP:raw}{sandbox.INSIDE:raw}{DIRECTORY_FUNCTIONS:raw}{IS_DORMANT_FUNCTION:raw}
 start_sandbox() {{
-{_start_sandbox(facts)}
+{_start_sandbox(facts):raw}
 }}
-set -- {shlex.join(arguments)}
-{shell_script("hosts/recovery/trials.sh")}"""
+set -- {arguments:words}
+{shell_script("hosts/recovery/trials.sh"):raw}""")
 
 
 def parse(output: str) -> dict[str, str]:
@@ -108,8 +107,8 @@ def _start_sandbox(facts: HostFacts) -> str:
         return "return 0"
     version = facts.machine.etcd_version
     unusable = f"etcd {version} does not run on the host itself. Install a static build of that version there."
-    return f"""same_etcd {shlex.quote(version)} &> /dev/null || {{ echo {shlex.quote(unusable)}; return 1; }}
-local owner={shlex.quote(facts.conf.data_dir)}/.
+    return sh(t"""same_etcd {version} &> /dev/null || {{ echo {unusable}; return 1; }}
+local owner={facts.conf.data_dir}/.
 [ -d "$owner" ] || owner=/
-{sandbox.prepare('"$1"', '"$owner"', version, 0)}
-{sandbox.run_to_end("--version")} || {{ tail -n 3 "$scratch/log" 2> /dev/null; return 1; }}"""
+{sandbox.prepare('"$1"', '"$owner"', version, 0):raw}
+{sandbox.run_to_end("--version"):raw} || {{ tail -n 3 "$scratch/log" 2> /dev/null; return 1; }}""")

@@ -2,6 +2,7 @@
 
 from dataclasses import dataclass
 
+from requorum.common.shell import sh
 from requorum.hosts.changes.base import ScriptChange, quote
 from requorum.hosts.launchers.containers.docker import START_ALONE
 
@@ -29,23 +30,23 @@ class DisableRestarts(ScriptChange):
     container: str
 
     def describe(self) -> str:
-        return f"docker update --restart=no {quote(self.container)} && docker stop {quote(self.container)}"
+        return sh(t"docker update --restart=no {self.container} && docker stop {self.container}")
 
     def test(self) -> str:
-        return f"""[[ $(docker --version 2> /dev/null) == Docker* ]] || return 0
-! {IS_DORMANT} || return 1
+        return sh(t"""[[ $(docker --version 2> /dev/null) == Docker* ]] || return 0
+! {IS_DORMANT:raw} || return 1
 case $(timeout -k 1 10 docker container inspect \\
-  -f '{{{{.HostConfig.RestartPolicy.Name}}}} {{{{.State.Running}}}}' {quote(self.container)} 2>&1) in
+  -f '{{{{.HostConfig.RestartPolicy.Name}}}} {{{{.State.Running}}}}' {self.container} 2>&1) in
   'no false' | ' false' | *'No such container'*) ;;
   *) return 1;;
-esac"""
+esac""")
 
     def act(self) -> str:
         name = quote(self.container)
         advice = f"Docker is not responding, and may restart {self.container} later. Start Docker, then rerun:"
-        return f"""! {IS_DORMANT} && timeout -k 1 10 docker version > /dev/null || {{
-  printf '%s\\n  %s\\n' {quote(advice)} {quote(START_ALONE)} >&2; return 1; }}
-{UPDATE_POLICY}update_policy no {name} && timeout -k 1 20 docker stop {name} || holds"""
+        return sh(t"""! {IS_DORMANT:raw} && timeout -k 1 10 docker version > /dev/null || {{
+  printf '%s\\n  %s\\n' {advice} {START_ALONE} >&2; return 1; }}
+{UPDATE_POLICY:raw}update_policy no {name:raw} && timeout -k 1 20 docker stop {name:raw} || holds""")
 
     seconds = 58
     """The sum of the script's timeouts."""
@@ -62,14 +63,14 @@ class DisablePodmanRestarts(ScriptChange):
     container: str
 
     def describe(self) -> str:
-        return f"podman update --restart=no {quote(self.container)} || podman rm {quote(self.container)}"
+        return sh(t"podman update --restart=no {self.container} || podman rm {self.container}")
 
     def test(self) -> str:
-        return f"""case $(timeout -k 1 10 podman container inspect \\
-  -f 'policy={{{{.HostConfig.RestartPolicy.Name}}}}.' {quote(self.container)} 2>&1) in
+        return sh(t"""case $(timeout -k 1 10 podman container inspect \\
+  -f 'policy={{{{.HostConfig.RestartPolicy.Name}}}}.' {self.container} 2>&1) in
   *policy=no.* | *policy=.* | *'no such container'*) ;;
   *) return 1;;
-esac"""
+esac""")
 
     def act(self) -> str:
         return self.describe()

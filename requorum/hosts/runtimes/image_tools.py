@@ -2,7 +2,7 @@
 
 from dataclasses import dataclass, field
 
-from requorum.common.shell import assign, call, shell_script
+from requorum.common.shell import assign, call, sh, shell_script
 from requorum.hosts.changes.base import ScriptChange, quote
 from requorum.hosts.launchers.containers.docker import START_ALONE
 from requorum.hosts.launchers.facts.image_files import IMAGE_FILES
@@ -40,8 +40,8 @@ class ExtractTools(ScriptChange):
 
     def test(self) -> str:
         extracted = f"[ -x {TOOLS}/etcd ] && [ -x {TOOLS}/etcdctl ]"
-        return f"""{{ {extracted} && [ "$(cat {TOOLS_IMAGE} 2>/dev/null)" = {quote(self.image)} ]; }} ||
-  [ "$(cat {NO_TOOLS} 2>/dev/null)" = $$ ]  # a later run tries again"""
+        return sh(t"""{{ {extracted:raw} && [ "$(cat {TOOLS_IMAGE:raw} 2>/dev/null)" = {self.image} ]; }} ||
+  [ "$(cat {NO_TOOLS:raw} 2>/dev/null)" = $$ ]  # a later run tries again""")
 
     def act(self) -> str:
         return (

@@ -9,7 +9,7 @@ from functools import cached_property
 from pathlib import Path
 from typing import BinaryIO
 
-from requorum.common.shell import call
+from requorum.common.shell import call, sh
 from requorum.etcd.storage import raft_snapshot
 from requorum.etcd.storage.backend import Db, read_db
 from requorum.etcd.storage.data_dir import Crash, DataDir, inspect_data, may_have_missed_user_keys, unreadable
@@ -241,7 +241,7 @@ def _unapplied(
     _require_snapshot_applied(files, log, data.consistent_index, commit)
     received = log.snapshot_index if log.snapshot_index > data.consistent_index else 0
     path = f"{snap}/{received:016x}.snap.db" if received else f"{snap}/db"
-    if received and remote.run(f"[ -f {shlex.quote(path)} ]", seconds=60).exit:
+    if received and remote.run(sh(t"[ -f {path} ]"), seconds=60).exit:
         raise DataError(
             f"etcd cannot start: the database is behind snapshot {received} of the WAL, and {path} is missing"
         )

@@ -4,12 +4,12 @@ The survey does not read the disks of healthy members. Here they are read if the
 hosts have separate histories, a member's data is damaged, or a WAL is still short enough to begin with a bootstrap.
 """
 
-import shlex
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from itertools import combinations
 
+from requorum.common.shell import sh
 from requorum.common.threads import map_concurrently
 from requorum.etcd.storage.backend import Db, DbMember, read_record
 from requorum.etcd.storage.data_dir import DataDir, unreadable
@@ -158,7 +158,7 @@ def _is_in_doubt(reached: Sequence[HostFacts]) -> bool:
 
 def _has_short_wal(remote: Remote, facts: HostFacts) -> bool:
     """Return whether the segments that a survey reads are the whole WAL."""
-    listed = read_if_possible(remote, harmless(f"ls {shlex.quote(facts.conf.wal_dir)}"), 15).split()
+    listed = read_if_possible(remote, harmless(sh(t"ls {facts.conf.wal_dir}")), 15).split()
     sequence = [name.partition("-")[0] for name in listed if name.endswith(".wal")]
     return "0" * 16 in sequence and len(sequence) <= SEGMENTS
 

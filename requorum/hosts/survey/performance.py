@@ -1,7 +1,6 @@
 """Present the running members on hosts to the rules about speed and size."""
 
 import math
-import shlex
 from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import dataclass
@@ -9,7 +8,7 @@ from dataclasses import dataclass
 from requorum.common import invocation
 from requorum.common.decisions import Decisions
 from requorum.common.problems import Problem
-from requorum.common.shell import assign, call, shell_script
+from requorum.common.shell import assign, call, sh, shell_script
 from requorum.common.wording import command, lines
 from requorum.etcd.api.metrics import WANTED_PATTERN, Metrics, parse_metrics
 from requorum.etcd.storage.errors import DataError
@@ -80,7 +79,7 @@ class HostMember(Member):
     def compact_command(self, revision: int) -> str:
         arguments = f"compact --physical {revision} --command-timeout=10m"
         if self.user:
-            arguments += f" --user={shlex.quote(self.user)}"
+            arguments += sh(t" --user={self.user}")
         return lines(f"On {self.name}, as root:", etcdctl(self.facts.conf, arguments, self._find_etcdctl()))
 
     def _find_etcdctl(self) -> str:

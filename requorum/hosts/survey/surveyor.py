@@ -10,11 +10,11 @@ from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field, replace
 from functools import partial
-from shlex import quote
 from typing import Any, TypeVar
 
 from requorum.common.parsing.secrets import redact_value
 from requorum.common.parsing.urls import THIS_MACHINE, host_of
+from requorum.common.shell import sh
 from requorum.common.threads import read_each
 from requorum.etcd.api.responses import Api, parse_list
 from requorum.etcd.config.model import ConfigSource, EtcdConfig, MissingFileError, is_url
@@ -442,7 +442,7 @@ class Surveyor:
     def _with_remapped_data(self, facts: HostFacts) -> HostFacts:
         """Record a volume that shows etcd other data than the host has at that path. A link or mount may make them equal."""
         for source, target in remapped_directories(facts.conf, facts.unit.volumes):
-            if self.remotes[facts.name].run(f"[ {quote(source)} -ef {quote(target)} ]", seconds=15).exit != 0:
+            if self.remotes[facts.name].run(sh(t"[ {source} -ef {target} ]"), seconds=15).exit != 0:
                 return replace(facts, machine=replace(facts.machine, bound=f"{source} {target}"))
         return facts
 

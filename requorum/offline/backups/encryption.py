@@ -7,7 +7,6 @@ import errno
 import importlib
 import os
 import re
-import shlex
 import stat
 import subprocess
 import sys
@@ -19,6 +18,7 @@ from types import ModuleType
 from typing import IO, Any
 
 from requorum.common.parsing.text_file import NotTextError, decode_text
+from requorum.common.shell import sh
 from requorum.offline.backups.file_types import ZSTD
 
 BLOCK = 1 << 20
@@ -126,7 +126,7 @@ def import_age() -> ModuleType:
     try:
         return importlib.import_module("pyrage")
     except ImportError:
-        advice = f"Install it:\n  {shlex.quote(sys.executable)} -m pip install pyrage"
+        advice = sh(t"Install it:\n  {sys.executable} -m pip install pyrage")
         raise IdentityError("pyrage (the extra `requorum[age]`) is not installed", advice) from None
 
 

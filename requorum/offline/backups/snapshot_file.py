@@ -1,6 +1,5 @@
 """Verify a snapshot file on the control node, and read what it contains. The file is never written to."""
 
-import shlex
 from collections.abc import Generator, Iterator
 from contextlib import contextmanager
 from pathlib import Path
@@ -8,6 +7,7 @@ from typing import cast
 
 from requorum.common import invocation
 from requorum.common.problems import Problem
+from requorum.common.shell import sh
 from requorum.etcd.snapshot import Snapshot
 from requorum.etcd.storage.auth_store import AuthStore
 from requorum.etcd.storage.backend import Value, read_db, serve_image
@@ -83,7 +83,7 @@ def require_intact(database: Database, path: Path, label: str, *, is_predicted: 
     if fault := database.damage if is_predicted else database.find_fault(has_wal=False):
         raise damaged(label, as_clause(fault))
     if database.flaws:
-        salvage = invocation.subcommand(f"salvage {shlex.quote(label)} -o salvaged.db")
+        salvage = invocation.subcommand(sh(t"salvage {label} -o salvaged.db"))
         remedy = f"Its keys are readable. To write them to a new snapshot, run:\n  {salvage}"
         raise damaged(label, as_clause(database.flaws[0].sentence), remedy if label == str(path) else _SALVAGE)
 

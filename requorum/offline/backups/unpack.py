@@ -7,7 +7,6 @@ import gzip
 import importlib
 import io
 import math
-import shlex
 import shutil
 import tarfile
 import time
@@ -25,6 +24,7 @@ from requorum.common.files import Rewound
 from requorum.common.parsing.backup_names import ENCRYPTED, SUMS
 from requorum.common.parsing.utf8 import printable
 from requorum.common.problems import Problem
+from requorum.common.shell import sh
 from requorum.etcd.snapshot import Snapshot
 from requorum.etcd.storage.bolt_pages import HEAD, newest_meta
 from requorum.etcd.storage.descent import Relation, State, relate
@@ -247,7 +247,7 @@ def read_newest(archives: list[Path], read: Callable[[Path], Snapshot]) -> Snaps
             if _plain_name(archive).endswith("-data.tar.gz"):
                 skipped.append(error.problem)
                 continue
-            others = [f"--restore {shlex.quote(str(path))}" for path in archives if path != archive]
+            others = [sh(t"--restore {path}") for path in archives if path != archive]
             remedy = "\n".join(["To restore other data of this run, which may be older, name its archive:", *others])
             raise SnapshotError(replace(error.problem, remedy=remedy) if others else error.problem) from None
         usable.sort(
@@ -271,7 +271,7 @@ def _require_one_history(newest: Snapshot, other: Snapshot, archives: list[Path]
         relation = relate(State.of(FileImage(first)), State.of(FileImage(second)))
     if relation is Relation.DIFFERENT:
         summary = f"{newest.label} and {other.label} have different histories, so neither is the newer one."
-        options = [f"--restore {shlex.quote(str(path))}" for path in archives]
+        options = [sh(t"--restore {path}") for path in archives]
         remedy = "\n".join(["Name the archive whose history you want to keep:", *options])
         raise SnapshotError(Problem("histories-differ", "", summary, remedy))
 

@@ -1,7 +1,6 @@
 """The advice that differs between `requorum recover` and `requorum salvage`."""
 
 import os
-import shlex
 from collections.abc import Sequence
 from dataclasses import replace
 from itertools import count
@@ -10,6 +9,7 @@ from pathlib import Path
 from requorum.common import invocation
 from requorum.common.decisions import Decisions
 from requorum.common.request import UndeleteRequest, identity_arguments
+from requorum.common.shell import sh
 from requorum.etcd.snapshot import RESCUE
 
 
@@ -77,7 +77,7 @@ class PathAdvice(Advice):
         return invocation.subcommand(invocation.join(["salvage", *self._arguments, *options]))
 
     def keeping(self, member: str, revision: int | str | None) -> str:
-        return f"{self.command(revision)} {shlex.quote(f'--prefer={member}')}"
+        return sh(t"{self.command(revision):raw} {f'--prefer={member}'}")
 
     def reading(self, files: Sequence[str], key: bytes, revision: int, *, is_prefix: bool) -> str:
         paths = self._paths
@@ -104,7 +104,7 @@ class UndeleteAdvice(Advice):
         backup = self._request.backup if restore is None else restore
         request = replace(self._request, revision=revision if isinstance(revision, int) else 0, backup=backup)
         start = invocation.command("recovery", restore="", needs_key=backup.endswith(".age"))
-        return f"{start} {shlex.join(request.arguments)}"
+        return sh(t"{start:raw} {request.arguments:words}")
 
 
 RECOVERY = Advice()

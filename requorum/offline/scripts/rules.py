@@ -13,6 +13,7 @@ from shlex import quote
 
 from requorum.common.parsing.backup_names import ASIDE_PREFIX
 from requorum.common.problems import Problem
+from requorum.common.shell import sh
 from requorum.etcd.storage.data_dir import FENCE_NAME
 from requorum.offline.scripts.notes import DELETION_NOTE
 from requorum.offline.scripts.shell import Effects, FileTest, MemberChange, Removal
@@ -118,9 +119,9 @@ def describe(host: str, danger: Danger, data_dir: str, launcher: str) -> Problem
     if danger.marker:
         marker = quote(f"{data_dir}/{danger.marker}")
         summary += f" It may do so while {danger.marker} is missing there, and would delete the recovered data."
-        remedy = (
-            "If that file only marks a member that has been set up, create it and rerun. Otherwise, disable that line.\n"
-            f"  touch {marker} && chown --reference={quote(data_dir)} {marker}"
+        remedy = sh(
+            t"If that file only marks a member that has been set up, create it and rerun. Otherwise, disable that line.\n"
+            t"  touch {marker:raw} && chown --reference={data_dir} {marker:raw}"
         )
         return Problem(CODE, host, summary, remedy)
     summary += " A recovery could trigger that, because its fence is a file there, at which etcd exits with an error."

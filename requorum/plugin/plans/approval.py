@@ -5,7 +5,6 @@ A recovery starts only if it is the approved one, and resumes only under the pla
 
 import hashlib
 import os
-import shlex
 from collections.abc import Collection, Iterable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
@@ -21,6 +20,7 @@ from requorum.audit.plan_comparison import compare
 from requorum.audit.plan_file import RECOVERY, REPORTS, Plan, PlanFileError, PlannedChange, stable_text
 from requorum.common import invocation
 from requorum.common.fetched import FETCHED
+from requorum.common.shell import sh
 from requorum.common.text import plural
 from requorum.inventory import Inventory
 from requorum.plugin import options
@@ -235,7 +235,7 @@ class PlanWriter:
             with suppress(OSError):
                 path.unlink()
             return [labelled("plan", f"No {plan_file.NAME} was written: {error}")]
-        command = f"{invocation.command('recovery')} --plan-file {shlex.quote(str(path))}"
+        command = sh(t"{invocation.command('recovery'):raw} --plan-file {path}")
         return [labelled("plan", f"  {path}", f"SHA-256 {digest}", "Once it is approved, run:", f"  {command}")]
 
     def _obstacle(self, *, has_passed: bool) -> str:

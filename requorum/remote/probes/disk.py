@@ -1,10 +1,9 @@
 """Measure the room on a host, and detect a full disk: one without free blocks or without free inodes."""
 
-import shlex
 from collections.abc import Iterable
 from dataclasses import dataclass
 
-from requorum.common.shell import shell_script
+from requorum.common.shell import sh, shell_script
 
 MIN_FREE_BYTES = 1 << 20
 """A disk with less free space counts as full, because etcd would fill it at once."""
@@ -53,11 +52,11 @@ class Room:
 
 def command(paths: Iterable[str]) -> str:
     """Return the command whose output `parse` reads. For a path that does not exist, it checks the nearest parent."""
-    return f"""for place in {shlex.join(paths)}; do
+    return sh(t"""for place in {paths:words}; do
   at=$place
   until [ -e "$at" ]; do at=$(dirname "$at"); done
   echo "$(stat -f -c '%a %S %c %d' "$at") $place"
-done"""
+done""")
 
 
 def parse(output: str) -> list[str]:

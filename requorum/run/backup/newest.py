@@ -1,7 +1,6 @@
 """Check the age and the files of a cluster's newest backup."""
 
 import errno
-import shlex
 import time
 from collections.abc import Sequence
 from contextlib import suppress
@@ -11,6 +10,7 @@ from requorum.common import invocation
 from requorum.common.parsing.backup_names import MANIFEST, SNAPSHOT
 from requorum.common.parsing.location import Location
 from requorum.common.problems import Problem
+from requorum.common.shell import sh
 from requorum.common.text import size
 from requorum.common.times import age
 from requorum.inventory import Inventory
@@ -183,5 +183,5 @@ def _describe_missing(inventory: Inventory, parent: Location) -> Problem:
 
 
 def _advise_backup(inventory: Inventory) -> str:
-    command = invocation.subcommand(f"backup -i {shlex.quote(str(inventory.path))}")
+    command = invocation.subcommand(sh(t"backup -i {inventory.path}"))
     return f"Check the scheduled job and its output. To take a backup now, run:\n  {command}"

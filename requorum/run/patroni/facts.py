@@ -2,12 +2,11 @@
 
 import base64
 import re
-import shlex
 from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 
-from requorum.common.shell import call, shell_script
+from requorum.common.shell import call, sh, shell_script
 from requorum.etcd.storage.patroni import json_object
 
 _URL = re.compile(r"(https?)://(\w[\w.-]*|\[[0-9a-fA-F:.]+\])(?::([0-9]{1,5}))?/patroni", re.ASCII)
@@ -42,10 +41,10 @@ class NodeState:
 def search_command(snap_dir: str, wal_dir: str, segments: int) -> str:
     """Return the command that prints `no` if neither the database nor the newest segments have anything of Patroni's."""
     pattern = '/members/.*"conn_url":|/config.*"(loop_wait|synchronous_mode|failsafe_mode)":'
-    return f"""#: look for Patroni's data
-mapfile -t newest < <(printf '%s\\n' {shlex.quote(wal_dir)}/*.wal | tail -n {segments})
-LC_ALL=C grep -qzE {shlex.quote(pattern)} {shlex.quote(snap_dir)}/*db "${{newest[@]}}"
-[ $? -ne 1 ] || echo no"""
+    return sh(t"""#: look for Patroni's data
+mapfile -t newest < <(printf '%s\\n' {wal_dir}/*.wal | tail -n {segments:raw})
+LC_ALL=C grep -qzE {pattern} {snap_dir}/*db "${{newest[@]}}"
+[ $? -ne 1 ] || echo no""")
 
 
 def is_node_url(url: str) -> bool:

@@ -5,7 +5,6 @@ import math
 import os
 import posixpath
 import re
-import shlex
 import time
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor, wait
@@ -21,7 +20,7 @@ from requorum.common.files import is_present, list_directory
 from requorum.common.parsing.backup_names import MANIFEST, NEWEST_COPY, SNAPSHOT
 from requorum.common.parsing.location import Location, S3Url
 from requorum.common.parsing.urls import host_of
-from requorum.common.shell import call, shell_script
+from requorum.common.shell import call, sh, shell_script
 from requorum.common.threads import start_daemon
 from requorum.etcd.snapshot import UPLOAD_PREFIX
 from requorum.etcd.storage.descent import State
@@ -312,7 +311,7 @@ def _read(file: SnapshotFile, remote: Remote | None, deadline: float) -> tuple[S
     with temp_directory() as temporary:
         if remote:  # the host may lack the program that unpacks it
             path, seconds = temporary / "packed", max(1, math.ceil(deadline - time.monotonic()))
-            remote.fetch(f"timeout {seconds} cat {shlex.quote(file.path)}", path, seconds=seconds + 10, size=file.size)
+            remote.fetch(sh(t"timeout {seconds:raw} cat {file.path}"), path, seconds=seconds + 10, size=file.size)
         unpack(path, file.path, copy := temporary / "db", deadline)
         return read_state(None, str(copy)).detach(), copy.stat().st_size
 
@@ -352,11 +351,11 @@ def _is_named_like_snapshot(path: str, known: str) -> bool:
 
 
 def _find(directory: str, depth: int) -> str:
-    ignored = " -o ".join(f"-name {shlex.quote(name)}" for name in IGNORED)
-    return (
-        f"timeout {_FIND_SECONDS} find -H {shlex.quote(directory)} -mindepth 1 -maxdepth {depth} "
-        "-ignore_readdir_race "
-        f"\\( {ignored} -o -name $'*\\n*' \\) -prune -o"
+    ignored = " -o ".join(sh(t"-name {name}") for name in IGNORED)
+    return sh(
+        t"timeout {_FIND_SECONDS:raw} find -H {directory} -mindepth 1 -maxdepth {depth:raw} "
+        t"-ignore_readdir_race "
+        t"\\( {ignored:raw} -o -name $'*\\n*' \\) -prune -o"
     )
 
 

@@ -2,7 +2,6 @@
 
 import difflib
 import re
-import shlex
 from collections.abc import Mapping, Sequence
 from contextlib import ExitStack, suppress
 from dataclasses import replace
@@ -18,6 +17,7 @@ from requorum.common.parsing.location import S3Url, is_url, parse_location
 from requorum.common.parsing.utf8 import printable
 from requorum.common.problems import Problem
 from requorum.common.request import identity_arguments
+from requorum.common.shell import sh
 from requorum.common.text import name_some
 from requorum.common.threads import start_daemon
 from requorum.common.wording import command, lines
@@ -226,7 +226,7 @@ class SnapshotSource:
             near = find_hosts(match[1], self._remotes) or difflib.get_close_matches(match[1], self._remotes, n=1)
             summary += f" {self._text.partition(':')[0]} is not the name of one host in the inventory either."
             remedy = f"In HOST:PATH, use one of these names: {', '.join(self._remotes)}."
-            remedy += f"\n--restore {shlex.quote(f'{near[0]}:{match[2]}')}" if near else ""
+            remedy += sh(t"\n--restore {f'{near[0]}:{match[2]}'}") if near else ""
         return SnapshotError(Problem("snapshot-not-found", "", summary, remedy))
 
     def _snapshot_in(self, directory: Path) -> Path:
@@ -280,7 +280,7 @@ class SnapshotSource:
             size, modified, path = _locate(remote, path)
             copy = self._temporary / "fetched" / "snapshot.db"
             copy.parent.mkdir()
-            script = watch_read("Fetch the snapshot", size, f"cat {shlex.quote(path)}")
+            script = watch_read("Fetch the snapshot", size, sh(t"cat {path}"))
             remote.fetch(script, copy, seconds=STALL_SECONDS, size=size)
             wal = _fetch_wal_beside(remote, PurePosixPath(path), self._temporary)
         except LocalDiskFullError:
@@ -303,7 +303,7 @@ class SnapshotSource:
             summary = (
                 f"{path} is the temporary copy of a restore, which is removed when that restore ends or is aborted."
             )
-            remedy = f"Copy it on this host, and restore the copy:\ncp -p {shlex.quote(path)} {shlex.quote(str(kept))}"
+            remedy = sh(t"Copy it on this host, and restore the copy:\ncp -p {path} {kept}")
             raise SnapshotError(Problem("snapshot-temporary", host, summary, remedy))
         return replace(snapshot, origin_path=path)
 
@@ -313,10 +313,10 @@ def _fetch_wal_beside(remote: Remote, database: PurePosixPath, directory: Path) 
     if not database.match("snap/db"):
         return None
     archive = directory / "wal.tar.gz"
-    script = f"""#: send the WAL beside a database
-cd {shlex.quote(str(database.parents[1]))} || exit 1
+    script = sh(t"""#: send the WAL beside a database
+cd {database.parents[1]} || exit 1
 set -- wal/*.wal
-[ ! -f "$1" ] || tar -hSczf - "$@" || [ $? = 1 ]"""  # tar exits with 1 if etcd has appended meanwhile.
+[ ! -f "$1" ] || tar -hSczf - "$@" || [ $? = 1 ]""")  # tar exits with 1 if etcd has appended meanwhile.
     remote.fetch(script, archive, seconds=_WAL_SECONDS, size=BULK_BYTES)
     return archive if archive.stat().st_size else None
 
@@ -339,7 +339,7 @@ def _no_single_snapshot(directory: str, host: str, snapshots: Sequence[FoundSnap
 
 
 def _option_for(snapshot: FoundSnapshot) -> str:
-    return f"--restore {shlex.quote(snapshot.source)}"
+    return sh(t"--restore {snapshot.source}")
 
 
 def _require_none_skipped(
@@ -351,9 +351,7 @@ def _require_none_skipped(
         host, source = (remote.name, f"{remote.name}:{only}") if remote else ("", only)
         names = name_some(list(map(printable, skipped)), _MAX_LISTED)
         summary = f"Files in {directory} that may be newer snapshots are damaged, empty or unreadable: {names}."
-        remedy = (
-            f"Check those files. To restore the one snapshot that was found, name it:\n--restore {shlex.quote(source)}"
-        )
+        remedy = sh(t"Check those files. To restore the one snapshot that was found, name it:\n--restore {source}")
         raise SnapshotError(Problem("snapshot-not-found", host, summary, remedy))
 
 
@@ -367,12 +365,12 @@ def _is_backup(directory: Path) -> bool:
 
 def _locate(remote: Remote, path: str) -> tuple[int, float, str]:
     """Return the size, modification time and path of the file that a path on a host stands for."""
-    script = f"""path={shlex.quote(path.rstrip("/") or "/")}
-for name in {" ".join(_IN_DIRECTORY)}; do [ ! -f "$path/$name" ] || path=$path/$name; done
+    script = sh(t"""path={path.rstrip("/") or "/"}
+for name in {" ".join(_IN_DIRECTORY):raw}; do [ ! -f "$path/$name" ] || path=$path/$name; done
 status=$(stat -L -c '%s %Y' -- "$path") || exit 1
 [ ! -d "$path" ] || exit 0
 [ -f "$path" ] || {{ echo "$path is neither a file nor a directory" >&2; exit 1; }}
-printf '%s %s' "$status" "$path\""""
+printf '%s %s' "$status" "$path\"""")
     result = remote.run(harmless(script))
     if result.exit != 0:
         reason = result.stderr.strip().rpartition(": ")[2]

@@ -1,13 +1,13 @@
 """Read what only a member's container shows: its certificates, clock and files. No Secret is requested."""
 
 import posixpath
-import shlex
 import time
 from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from pathlib import Path
 
+from requorum.common.shell import sh
 from requorum.common.threads import read_each
 from requorum.etcd.tls.clients import describe_expired_clients
 from requorum.etcd.tls.clocks import Clock, ClockOffset
@@ -133,7 +133,7 @@ def list_expired_clients(kubectl: Kubectl, pod: Pod, own: PodCertificates, auth:
         with suppress(OSError):
             contents[auth.cert] = Path(auth.cert).read_bytes()
     directories = sorted({posixpath.dirname(path) for path in paths})
-    patterns = [f"{shlex.quote(directory)}/*.{ending}" for directory in directories for ending in _CERTIFICATE_ENDINGS]
+    patterns = [sh(t"{directory}/*.{ending:raw}") for directory in directories for ending in _CERTIFICATE_ENDINGS]
     script = f"set -- {' '.join(patterns)}\n{load_script('certificates.sh')}"
     output = run_in_member(kubectl, pod, "sh", "-c", script, purpose="read the client certificates").stdout.splitlines()
     listed = [line.removeprefix("file ") for line in output if line.startswith("file ")]

@@ -1,7 +1,6 @@
 """Copy, restore and exchange the files on the members' volumes."""
 
 import os
-import shlex
 import shutil
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
@@ -10,6 +9,7 @@ from pathlib import Path
 from typing import Literal
 
 from requorum.common.files import sha256_of
+from requorum.common.shell import sh
 from requorum.etcd.bump import restore_flags
 from requorum.etcd.storage.errors import DataError
 from requorum.offline.backups.snapshot_file import SnapshotError
@@ -127,7 +127,7 @@ class StageSnapshot(Transfer):
     snapshot: Path
 
     def describe(self) -> str:
-        return f"etcdutl snapshot restore {self.snapshot} {shlex.join(self._flags)}"
+        return sh(t"etcdutl snapshot restore {self.snapshot:raw} {self._flags:words}")
 
     @property
     def _flags(self) -> list[str]:

@@ -14,11 +14,11 @@ from collections.abc import Iterable
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from pathlib import Path
-from shlex import quote
 
 from requorum.cli.init.ansible.files import Encrypted, parse_yaml, read_text, variable_files
 from requorum.common.parsing.host_patterns import PatternError, expand
 from requorum.common.process import run_detached
+from requorum.common.shell import sh
 from requorum.hosts.clients.ansible import ini
 from requorum.hosts.clients.ansible.groups import MalformedError
 from requorum.hosts.clients.ansible.inventory import YAML_SUFFIXES
@@ -118,7 +118,7 @@ def read_source(path: Path) -> Source:
     if "plugin" in data or "_meta" in data:
         raise NeedsAnsibleError(f"{path} belongs to a dynamic inventory.")
     if isinstance(data.get("cluster"), str) and "etcd" in data:
-        raise InitError(f"{path} is already a Requorum inventory. Run:", f"  requorum check -i {quote(str(path))}")
+        raise InitError(f"{path} is already a Requorum inventory. Run:", sh(t"  requorum check -i {path}"))
     source = Source(path)
     for name, content in data.items():
         if content is None or isinstance(content, dict):  # Ansible skips anything else
@@ -193,7 +193,7 @@ def load_source(path: Path) -> Source:
             return replace(_list(path), is_static=False)
         except InitError as error:
             advice = "Give a plain file that lists the etcd hosts. This command exports one, or shows why it cannot:"
-            command = f"  ansible-inventory -i {quote(str(path))} --list -y > hosts.yml"
+            command = sh(t"  ansible-inventory -i {path} --list -y > hosts.yml")
             raise InitError(f"{reason} {error}", advice, command) from None
     if os.path.isfile(path):  # a pipe cannot be read twice
         with suppress(InitError):  # for example, Ansible has no password for an encrypted file of variables

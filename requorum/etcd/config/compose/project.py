@@ -7,6 +7,7 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
 from typing import Any, NamedTuple
 
+from requorum.common.shell import sh
 from requorum.etcd.config.model import ConfigError, Port, Volume, directory_of, parse_hosts
 
 
@@ -35,7 +36,7 @@ class Project:
         Compose prefers its own environment to `.env`, so it gets none of the login's variables but PATH and HOME.
         With `is_offline`, it cannot reach Docker.
         """
-        variables = f'PATH="$PATH" HOME="$HOME" PWD={shlex.quote(self.directory)}'
+        variables = sh(t'PATH="$PATH" HOME="$HOME" PWD={self.directory}')
         variables += " DOCKER_HOST=unix:///dev/null" if is_offline else ""
         return f"env -i {variables} docker compose {self.options(*overrides)}"
 

@@ -5,7 +5,8 @@ from typing import ClassVar
 
 from requorum.common.parsing.secrets import redact_ini_inventory
 from requorum.common.parsing.yaml_secrets import is_yaml_mapping, redact_yaml
-from requorum.hosts.changes.base import UNFINISHED, ScriptChange, quote
+from requorum.common.shell import sh
+from requorum.hosts.changes.base import UNFINISHED, ScriptChange
 from requorum.hosts.changes.files import WriteFile
 
 
@@ -29,11 +30,11 @@ class RemoveUnfinishedLocalFile(ScriptChange):
     path: str
 
     def describe(self) -> str:
-        return f"rm …{UNFINISHED} next to {quote(self.path)}"
+        return sh(t"rm …{UNFINISHED:raw} next to {self.path}")
 
     def _find_leftovers(self) -> str:
-        return f"""path=$(readlink -f {quote(self.path)}) hidden="$(dirname "$path")/.$(basename "$path")"
-left=$(compgen -G "$hidden"{quote(UNFINISHED)})"""
+        return sh(t"""path=$(readlink -f {self.path}) hidden="$(dirname "$path")/.$(basename "$path")"
+left=$(compgen -G "$hidden"{UNFINISHED})""")
 
     def test(self) -> str:
         return f'{self._find_leftovers()}\n[ -z "$left" ]'
@@ -47,7 +48,7 @@ class WriteLocalCopy(WriteFile):
     """Write a copy of an operator's file without showing a diff, which would be the whole file."""
 
     def describe(self) -> str:
-        return f"write {quote(self.path)}"
+        return sh(t"write {self.path}")
 
     def act(self) -> str:
         return f"umask 077\n{super().act()}"
@@ -62,15 +63,15 @@ class CopyLocalFile(ScriptChange):
     sha256: str
 
     def describe(self) -> str:
-        return f"cp -a {quote(self.source)} {quote(self.to)}"
+        return sh(t"cp -a {self.source} {self.to}")
 
     def test(self) -> str:
-        return f'[ "$(sha256sum 2>/dev/null < {quote(self.to)})" = {quote(self.sha256 + "  -")} ]'
+        return sh(t'[ "$(sha256sum 2>/dev/null < {self.to})" = {self.sha256 + "  -"} ]')
 
     def act(self) -> str:
-        return f"""to={quote(self.to)}
+        return sh(t"""to={self.to}
 (umask 077; mkdir -p "$(dirname "$to")") || return 1
-cp -a -L -T {quote(self.source)} "$to.part" && sync "$to.part" || {{ rm -f "$to.part"; return 1; }}
-[ "$(sha256sum < "$to.part")" = {quote(self.sha256 + "  -")} ] || {{
-  echo {quote(self.source)}" was changed by something else after Requorum read it" >&2; rm -f "$to.part"; return 1; }}
-mv -fT "$to.part" "$to" && sync "$(dirname "$to")\""""
+cp -a -L -T {self.source} "$to.part" && sync "$to.part" || {{ rm -f "$to.part"; return 1; }}
+[ "$(sha256sum < "$to.part")" = {self.sha256 + "  -"} ] || {{
+  echo {self.source}" was changed by something else after Requorum read it" >&2; rm -f "$to.part"; return 1; }}
+mv -fT "$to.part" "$to" && sync "$(dirname "$to")\"""")

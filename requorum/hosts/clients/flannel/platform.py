@@ -3,6 +3,7 @@
 import shlex
 from typing import ClassVar
 
+from requorum.common.shell import sh
 from requorum.common.wording import Lasting
 from requorum.hosts.clients.flannel import operations
 from requorum.hosts.clients.flannel.facts import COMMAND, RESTART, SUBNET, Flannel, flannel_of, parse
@@ -56,7 +57,7 @@ class FlannelPlatform(Platform[Run]):
 def _describe_lost_network(flannel: Flannel) -> str:
     conf = flannel.config
     files = (("--cacert", conf.ca), ("--cert", conf.certificate), ("--key", conf.key))
-    tls = "".join(f" {flag} {shlex.quote(path)}" for flag, path in files if path)
+    tls = "".join(sh(t" {flag:raw} {path}") for flag, path in files if path)
     url = shlex.quote(f"{conf.urls[0].rstrip('/')}/v2/keys{conf.prefix}/config")
     return (
         "Flannel's network and leases were in the v2 store, which a snapshot does not contain. flanneld cannot start "

@@ -4,13 +4,13 @@ An API server's watch cache is never newer than its process. So every API server
 before etcd is, and is started only once its endpoints serve the recovered data.
 """
 
-import shlex
 from collections.abc import Callable, Collection, Iterable
 from typing import ClassVar
 
 from requorum.audit.journal.records import StepEnded
 from requorum.common import invocation
 from requorum.common.problems import Problem
+from requorum.common.shell import sh
 from requorum.common.threads import map_concurrently, read_each
 from requorum.hosts.clients.base import ClientFixture
 from requorum.hosts.clients.kubernetes import old_address, operations
@@ -134,8 +134,10 @@ class ControlPlane(ClientFixture[ControlPlaneHost]):
                     "kubernetes-manifest-copy",
                     name,
                     f"{path} also defines a control plane pod. The kubelet runs it, so the pod could not be stopped.",
-                    "Move the copy away. That can restart the pod, so do it on one host at a time:\n"
-                    f"  mv {shlex.quote(path)} {KUBEADM.aside_directory}/",
+                    sh(
+                        t"Move the copy away. That can restart the pod, so do it on one host at a time:\n"
+                        t"  mv {path} {KUBEADM.aside_directory:raw}/"
+                    ),
                 )
                 for path in state.copies
             ]

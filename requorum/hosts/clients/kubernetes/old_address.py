@@ -5,11 +5,11 @@ An address counts as lost only if the node's etcd has left it. That no interface
 
 import posixpath
 import re
-import shlex
 from dataclasses import dataclass
 
 from requorum.common.parsing.urls import host_of
 from requorum.common.problems import Problem
+from requorum.common.shell import sh
 from requorum.common.wording import command, lines
 from requorum.etcd.tls.certificates import is_address
 from requorum.hosts.clients.kubernetes.facts import API, CONTROLLERS, KUBECONFIG, control_plane_of, manifest_path
@@ -74,7 +74,7 @@ def check_address(facts: AnyFacts) -> list[Problem]:
     controllers = [component for component in CONTROLLERS if component in state.components]
     commands += [f"mv {manifest_path(component)} {_HOME}/" for component in controllers]
     substitution = rf"s/\b{re.escape(address.old)}\b/{address.new}/g"
-    commands.append(f"sed -i '{substitution}' {shlex.join(address.files)}")
+    commands.append(sh(t"sed -i '{substitution:raw}' {address.files:words}"))
     if address.is_in_annotation:
         commands.append(f"sed -i '/{_ANNOTATION}/{substitution}' {KUBEADM.manifest}")
     if lacks_name and state.can_kubeadm_sign:
@@ -107,7 +107,7 @@ def _list_certificate_commands(path: str, names: frozenset[str], address: OldAdd
     options = [f"--cert-dir={directory}", f"--apiserver-advertise-address={address.new}"]
     options.append(f"--apiserver-cert-extra-sans={kept}")
     return [
-        f"mv --backup=numbered {shlex.quote(directory)}/apiserver.{{crt,key}} {_HOME}/",
+        sh(t"mv --backup=numbered {directory}/apiserver.{{crt,key}} {_HOME:raw}/"),
         # Without a version, kubeadm would ask the internet for one.
-        f'kubeadm init phase certs apiserver --kubernetes-version="$(kubeadm version -o short)" {shlex.join(options)}',
+        sh(t'kubeadm init phase certs apiserver --kubernetes-version="$(kubeadm version -o short)" {options:words}'),
     ]

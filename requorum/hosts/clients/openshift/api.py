@@ -1,9 +1,8 @@
 """Shell snippets and parsers for querying a master's own API server, on that master, with the admin certificate."""
 
 import json
-import shlex
 
-from requorum.common.shell import assign, call, shell_script
+from requorum.common.shell import assign, call, sh, shell_script
 from requorum.hosts.clients.openshift.config import KUBECONFIG
 
 CONTROLLERS_PORT = 8444
@@ -15,7 +14,7 @@ def oc_command(server: str) -> str:
 
     The kubeconfig is named in the environment, which every release reads. oc 4 rejects oc 3's `--config`.
     """
-    return f"env KUBECONFIG={KUBECONFIG} oc --server={shlex.quote(server)}"
+    return sh(t"env KUBECONFIG={KUBECONFIG:raw} oc --server={server}")
 
 
 def here(server: str, *, seconds: str = "15") -> str:

@@ -1,6 +1,5 @@
 """The object behind the `masters` fixture. It only reads, except for `writes`, which tests an API server."""
 
-import shlex
 from collections.abc import Collection
 from pathlib import PurePosixPath
 from typing import ClassVar
@@ -8,6 +7,7 @@ from typing import ClassVar
 from requorum.common import bundle
 from requorum.common.parsing.urls import host_of
 from requorum.common.problems import Problem
+from requorum.common.shell import sh
 from requorum.common.wording import WithoutBump
 from requorum.etcd.storage.expected_state import parse_keys
 from requorum.etcd.tls.certificates import RENEWAL
@@ -260,7 +260,7 @@ class Masters(ClientFixture[Master]):
         """Return why oc failed to save the snapshot in a directory; empty if it succeeded or was not tried."""
         if not uses_oc(facts):
             return ""
-        script = f"cat {shlex.quote(str(folder / FALLBACK))} 2>/dev/null || true"
+        script = sh(t"cat {folder / FALLBACK} 2>/dev/null || true")
         return self._run.remotes[facts.name].run(script, seconds=30).stdout.strip()
 
     # After the recovery
@@ -318,6 +318,6 @@ class Masters(ClientFixture[Master]):
     def _stored_revisions(self, client: ClientHost) -> dict[str, int]:
         """Read the revisions of the same Services from the survivor, with a linearizable read."""
         prefix = f"/{self.surveyed(client.name).config.prefix}/services/specs/{api.NAMESPACE}/"
-        script = f"{CTL}ctl get {shlex.quote(prefix)} --prefix --keys-only -w json"
+        script = sh(t"{CTL:raw}ctl get {prefix} --prefix --keys-only -w json")
         _, keys = self._query(self._cluster.survivor.name, script, parse_keys, "keys in JSON", "Check etcd's health.")
         return {name.decode(errors="replace").removeprefix(prefix): key.changed for name, key in keys.items()}

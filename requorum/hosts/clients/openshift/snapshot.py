@@ -3,7 +3,7 @@
 from dataclasses import dataclass
 
 from requorum.common.progress import seconds_for
-from requorum.common.shell import call, shell_script
+from requorum.common.shell import call, sh, shell_script
 from requorum.hosts.changes.backup import SaveSnapshot
 from requorum.hosts.changes.base import ScriptChange, quote
 from requorum.hosts.clients.openshift.api import oc_command
@@ -25,7 +25,7 @@ class SaveSnapshotByOc(SaveSnapshot):
     data_dir: str
 
     def describe(self) -> str:
-        inside, to = f"{quote(self.data_dir)}/{_NAME}", quote(self.to)
+        inside, to = sh(t"{self.data_dir}/{_NAME:raw}"), quote(self.to)
         return f"oc exec master-etcd-<this host> -- etcdctl snapshot save {inside}; mv {inside} {to}/snapshot.db"
 
     def act(self) -> str:

@@ -2,7 +2,7 @@
 
 from dataclasses import dataclass
 
-from requorum.hosts.changes.base import quote
+from requorum.common.shell import sh
 from requorum.hosts.changes.wal import CommitWal
 
 
@@ -17,5 +17,5 @@ class RemoveKeys(CommitWal):
     def describe(self) -> str:
         lines = ["append to the WAL:"]
         for verb, keys in (("del", self.keys), ("rm", self.v2_keys)):
-            lines += [f"{verb} {quote(repr(key)[2:-1])}" for key in keys]
+            lines += [sh(t"{verb:raw} {repr(key)[2:-1]}") for key in keys]
         return "\n".join(lines + [f"raise the Raft term by {self.added_terms}"] * bool(self.added_terms))

@@ -1,11 +1,11 @@
 """Find the Patroni clusters whose keys a recovery may take back in time, and prepare their removal. Changes nothing."""
 
-import shlex
 import time
 from collections.abc import Sequence
 
 from requorum.common.consent import LossKind
 from requorum.common.problems import Problem
+from requorum.common.shell import sh
 from requorum.etcd.alarms import CORRUPT
 from requorum.etcd.bump import Reason
 from requorum.etcd.storage.backend import Db, read_db
@@ -97,7 +97,7 @@ def _read_clusters(remote: Remote, facts: HostFacts) -> tuple[PatroniCluster, ..
     database = f"{conf.snap_dir}/db"
     if data and data.log and data.log.snapshot_index > (data.consistent_index or 0):
         received = f"{conf.snap_dir}/{data.log.snapshot_index:016x}.snap.db"
-        database = database if remote.run(f"[ -f {shlex.quote(received)} ]", seconds=60).exit else received
+        database = database if remote.run(sh(t"[ -f {received} ]"), seconds=60).exit else received
     with fetched_store(remote, database) as store:
         finder = PatroniFinder(store.patroni)
         applied = store.db.consistent_index or 0

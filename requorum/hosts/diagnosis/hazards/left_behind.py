@@ -4,10 +4,10 @@ Invariant: the advice deletes nothing and leaves the old data where it is. A rec
 """
 
 from collections.abc import Callable, Iterable, Sequence
-from shlex import quote
 
 from requorum.common import invocation
 from requorum.common.problems import Problem
+from requorum.common.shell import sh
 from requorum.common.wording import command, lines
 from requorum.hosts.diagnosis.assessment.origins import revision_of
 from requorum.hosts.diagnosis.hazards.misplaced_data import (
@@ -120,9 +120,9 @@ def _copy_command(facts: HostFacts, copy: NearbyData) -> str:
     aside = f"{COPY_PREFIX}{last_index}-manual"
     # The copy is complete before anything is moved. If the command is repeated, `mv -T` fails and later writes stay.
     steps = (
-        f"cd {quote(facts.conf.data_dir)}",
+        sh(t"cd {facts.conf.data_dir}"),
         "copy=$(mktemp -d member.XXXXXX)",
-        f'cp -aT {quote(copy.folder)} "$copy"',
+        sh(t'cp -aT {copy.folder} "$copy"'),
         f"mv -T member {aside}",
         'mv -T "$copy" member',
     )

@@ -3,11 +3,11 @@
 Nothing that could have been known may fail after the point of no return. What a step repairs is not a problem here.
 """
 
-import shlex
 import stat
 from collections.abc import Iterable
 
 from requorum.common.problems import Problem
+from requorum.common.shell import sh
 from requorum.etcd.versions import capabilities, release_of
 from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.facts.machine.requirements import PACKAGE_OF, Denied
@@ -87,7 +87,7 @@ def check_user_access(facts: HostFacts, *, creates_wal: bool, repairs: bool = Tr
     if user:
         definition = facts.unit.runtime.unit if facts.advisor.edits_settings else facts.conf.place
         summary = f"{definition} runs etcd as the user {user}, who does not exist."
-        remedy = f"Create the user:\n  useradd --system --shell /sbin/nologin {shlex.quote(user)}"
+        remedy = sh(t"Create the user:\n  useradd --system --shell /sbin/nologin {user}")
         return [Problem("etcd-user-missing", facts.name, summary, remedy)]
     problems = []
     for directory in denied_directories(facts, creates_wal=creates_wal):
@@ -104,7 +104,7 @@ def _access_problem(facts: HostFacts, denied: Denied) -> Problem:
     conf = facts.conf
     if denied.kind == "parent":
         summary = f"The user {user} cannot enter {denied.path}, so etcd cannot reach its data."
-        remedy = f"Allow that, for example with:\n  chmod a+x {shlex.quote(denied.path)}"
+        remedy = sh(t"Allow that, for example with:\n  chmod a+x {denied.path}")
     else:
         summary = (
             f"The user {user} cannot write to {denied.path}, where etcd creates a new WAL before it renames it to "

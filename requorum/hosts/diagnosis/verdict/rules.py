@@ -7,7 +7,6 @@ earlier rule protects. The lists are at the end of this module.
 
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import replace
-from shlex import quote
 from typing import TypeVar
 from urllib.parse import urlsplit
 
@@ -16,6 +15,7 @@ from requorum.common.consent import LossKind, flags_for
 from requorum.common.decisions import Decisions
 from requorum.common.parsing import urls
 from requorum.common.problems import REBUILD, Evidence, Problem
+from requorum.common.shell import sh
 from requorum.common.wording import RERUN, as_sentence, command, lines, rerun_with
 from requorum.etcd.alarms import CORRUPT
 from requorum.etcd.api.member_names import member_names
@@ -530,7 +530,7 @@ def _advise_on_failed_start(facts: HostFacts) -> str:
     is_denial_logged = facts.ending is not None and "permission denied" in "".join(facts.ending.errors).lower()
     if not (user and denied and is_denial_logged):
         return remedy_for(facts)
-    commands = (command(f"install -d -m 700 -o {quote(user)} {quote(path)}") for path in denied)
+    commands = (command(sh(t"install -d -m 700 -o {user} {path}")) for path in denied)
     return lines("Make etcd's user the owner of its directory:", *commands)
 
 

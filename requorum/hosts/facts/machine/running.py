@@ -5,13 +5,12 @@ The configuration is no substitute. It may have changed since the start, and a s
 
 import ipaddress
 import re
-import shlex
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from urllib.parse import urlsplit
 
-from requorum.common.shell import shell_script
+from requorum.common.shell import sh, shell_script
 from requorum.etcd.config.model import EtcdConfig
 from requorum.hosts.facts.network import peers
 from requorum.hosts.facts.network.peers import Outcome
@@ -87,7 +86,7 @@ def command(conf: EtcdConfig, process: Process, *, may_have_leader: bool) -> str
         arguments += [f"listen={url}" for url in listening if url not in advertised]
         arguments += [f"metrics={url}" for url in list_metrics_urls(conf, process)]
     script = shell_script("hosts/facts/machine/running.sh")
-    return f"#: ask the running etcd\npid={process.pid}{HTTP_GET}set -- {shlex.join(arguments)}\n{script}"
+    return sh(t"#: ask the running etcd\npid={process.pid:raw}{HTTP_GET:raw}set -- {arguments:words}\n{script:raw}")
 
 
 def parse(output: str, conf: EtcdConfig, process: Process, member_id: int | None) -> RunningEtcd:

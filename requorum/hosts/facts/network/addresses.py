@@ -7,6 +7,7 @@ from dataclasses import dataclass, field, replace
 from ipaddress import ip_address
 from urllib.parse import urlsplit
 
+from requorum.common.shell import sh
 from requorum.etcd.config.model import URL_SETTINGS, EtcdConfig
 from requorum.etcd.config.values import split_urls
 from requorum.remote.probes.names import NAMES
@@ -92,7 +93,7 @@ def answering_command(urls: Iterable[str]) -> str:
     for url in urls:
         parts = urlsplit(url)
         probe = shlex.join(("timeout", "2", "bash", "-c", f"trap '' PIPE; {ask}", str(parts.hostname), str(parts.port)))
-        lines.append(f'[ "$({probe} 2>/dev/null)" != {shlex.quote(parts.scheme)} ] || echo {shlex.quote(url)}')
+        lines.append(sh(t'[ "$({probe:raw} 2>/dev/null)" != {parts.scheme} ] || echo {url}'))
     return "\n".join(lines)
 
 
@@ -107,10 +108,10 @@ def parse_addresses(words: str) -> tuple[str, ...]:
 
 def resolve_command(names: Iterable[str]) -> str:
     """Return the command that resolves host names as etcd on that host would. `parse_resolved` reads its output."""
-    return (
-        f"#: resolve host names\n{NAMES}for name in {shlex.join(sorted(names))}; do\n"
-        """  addresses_for "$name" && echo "$name $addresses" ||\n"""
-        """    echo "$name" $(timeout 5 getent ahosts "$name" | cut -d' ' -f1) &\ndone\nwait"""
+    return sh(
+        t"#: resolve host names\n{NAMES:raw}for name in {sorted(names):words}; do\n"
+        t"""  addresses_for "$name" && echo "$name $addresses" ||\n"""
+        t"""    echo "$name" $(timeout 5 getent ahosts "$name" | cut -d' ' -f1) &\ndone\nwait"""
     )
 
 

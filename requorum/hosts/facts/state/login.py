@@ -1,10 +1,10 @@
 """Whether a member has authentication enabled, and the certificate with which Requorum connects to it."""
 
 import base64
-import shlex
 
 from cryptography import x509
 
+from requorum.common.shell import sh
 from requorum.etcd.api.client import PROBE
 from requorum.etcd.api.responses import AUTH_ERRORS
 from requorum.etcd.tls.clients import ClientCertificate
@@ -34,12 +34,12 @@ else echo "$output" >&2; exit 1; fi
 """
 )
 
-HAS_QUORUM = f"""
+HAS_QUORUM = sh(t"""
 has_quorum() {{
-  local error denial={shlex.quote("|".join(AUTH_ERRORS))}
-  error=$(PATIENCE=2s ctl get --consistency=l {PROBE} 2>&1 > /dev/null) || [[ $error == *etcdserver:* && $error =~ $denial ]]
+  local error denial={"|".join(AUTH_ERRORS)}
+  error=$(PATIENCE=2s ctl get --consistency=l {PROBE:raw} 2>&1 > /dev/null) || [[ $error == *etcdserver:* && $error =~ $denial ]]
 }}
-"""
+""")
 """Shell: `has_quorum` succeeds if etcd serves or denies a linearizable read. It does neither without quorum. Needs `CTL`."""
 
 QUORUM_COMMAND = (
@@ -68,6 +68,6 @@ def parse_enabled(output: str) -> bool:
 
 def roles_command(user: str) -> str:
     """Return the command that prints a user's roles, and nothing if there is no such user."""
-    return f"""{CTL}output=$(ctl user get -- {shlex.quote(user)} 2>&1) || [[ $output == *'user name not found'* ]] ||
+    return sh(t"""{CTL:raw}output=$(ctl user get -- {user} 2>&1) || [[ $output == *'user name not found'* ]] ||
   {{ echo "$output" >&2; exit 1; }}
-sed -n 's/^Roles://p' <<< "$output\""""
+sed -n 's/^Roles://p' <<< "$output\"""")

@@ -1,9 +1,8 @@
 """Read the service log of a host's member: its crashes, the errors of its present process, and its contact with its peers."""
 
 import re
-from shlex import quote
 
-from requorum.common.shell import call, shell_script
+from requorum.common.shell import call, sh, shell_script
 from requorum.hosts.launchers.facts.process import IS_RUNNING, Process
 from requorum.hosts.launchers.facts.runtime import LOG
 from requorum.offline.logs import contact
@@ -36,9 +35,9 @@ _SENDER = re.compile(r"\S+ \S+ \S+\[(\d+)\]: ")
 
 LINES = 50_000
 """How many of the newest lines are searched for the leader. A member without one logs several lines per second."""
-CONTACT_COMMAND = (
-    f"#: the elections, connections and stops in etcd's service log\n{LOG}{LOG_MATCHES}"
-    f"logged_matches {LINES} {quote(contact.LINES)} {quote(contact.FREQUENT_LINES)}\ntrue\n"
+CONTACT_COMMAND = sh(
+    t"#: the elections, connections and stops in etcd's service log\n{LOG:raw}{LOG_MATCHES:raw}"
+    t"logged_matches {LINES:raw} {contact.LINES} {contact.FREQUENT_LINES}\ntrue\n"
 )
 
 

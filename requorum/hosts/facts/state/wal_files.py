@@ -4,12 +4,11 @@ etcd preallocates 64 MB for each segment, and most of that is often zeros.
 """
 
 import re
-import shlex
 from collections.abc import Iterable
 from itertools import chain
 from typing import NamedTuple
 
-from requorum.common.shell import assign, call, shell_script
+from requorum.common.shell import assign, call, sh, shell_script
 from requorum.etcd.storage.bootstrap import EVERY
 from requorum.remote.transfer import SEND
 
@@ -82,9 +81,9 @@ def list_command(wal_dir: str, others: Iterable[str]) -> str:
     """Return a command that prints the modification time and path of each segment in a WAL, and below other directories."""
     wanted = r"\( -name '*.wal' -o -name '*.wal.broken' \) -xtype f -printf '%T@ %p\n'"
     ignored = r"\( -name '*.part' -o -name '*.tmp' -o -name 'etcd-scratch-*' -o -name $'*\n*' \) -prune"
-    return f"""#: list the WAL segments
-[ ! -d {shlex.quote(wal_dir)} ] || find -H {shlex.quote(wal_dir)} -maxdepth 1 {wanted} || exit 1
-timeout 10 find -H {shlex.join(others)} -mindepth 1 -maxdepth 6 {ignored} -o {wanted} 2>/dev/null || true"""
+    return sh(t"""#: list the WAL segments
+[ ! -d {wal_dir} ] || find -H {wal_dir} -maxdepth 1 {wanted:raw} || exit 1
+timeout 10 find -H {others:words} -mindepth 1 -maxdepth 6 {ignored:raw} -o {wanted:raw} 2>/dev/null || true""")
 
 
 LINE = 300

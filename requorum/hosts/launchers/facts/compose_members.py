@@ -12,6 +12,7 @@ from urllib.parse import urlsplit
 
 from requorum.common.parsing.urls import THIS_MACHINE
 from requorum.common.problems import Problem
+from requorum.common.shell import sh
 from requorum.etcd.config.compose.project import Created, Project, Rendered, parse_rendered
 from requorum.etcd.config.model import ConfigError, is_url
 from requorum.hosts.launchers.containers.docker import Container, is_member_command, signs_of
@@ -156,13 +157,13 @@ def _refusal(host: str, project: Project, services: Mapping[str, Created]) -> Pr
     )
     commands = [
         "  mkdir -m 700 etcd-copies",  # It fails if there are earlier copies, which must not be mixed with these.
-        f"  docker compose {project.options()} stop {shlex.join(services)}",
+        sh(t"  docker compose {project.options():raw} stop {services:words}"),
     ]
     has_placeholder = False
     for service, created in services.items():
         copy = shlex.quote(f"etcd-copies/{service}")
         if data_dir := find_data_dir(created):
-            commands.append(f"  cp -aT {shlex.quote(data_dir)} {copy}")
+            commands.append(sh(t"  cp -aT {data_dir} {copy:raw}"))
             continue
         inner = find_inner_data_dir(created)
         has_placeholder |= not inner

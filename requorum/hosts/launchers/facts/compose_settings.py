@@ -13,6 +13,7 @@ from dataclasses import replace
 import yaml
 
 from requorum.common.problems import Problem
+from requorum.common.shell import sh
 from requorum.etcd.config.compose.differences import changed_mounts, existing_mounts, find_differences
 from requorum.etcd.config.compose.project import Created, Difference, Project, Rendered, parse_rendered
 from requorum.etcd.config.compose.source import ComposeSource
@@ -88,7 +89,7 @@ def command(source: ConfigSource) -> str:
     paths = config_files.paths_of(source)
     if not isinstance(source, ComposeSource):
         return config_files.command(paths)
-    is_same = f'[ "$(cat -- {shlex.join(paths)} 2>/dev/null | sha256sum)" = "{source.confirmed}  -" ]'
+    is_same = sh(t'[ "$(cat -- {paths:words} 2>/dev/null | sha256sum)" = "{source.confirmed:raw}  -" ]')
     return config_files.command(paths, f"{is_same} || {{\n{_ask_compose(source.project)}}}\n")
 
 
@@ -102,19 +103,19 @@ def updated(source: ConfigSource, files: Files) -> ConfigSource | None:
 
 def _ask_compose(project: Project) -> str:
     # Reading the files needs no daemon, and a connection to docker.socket would start one that is stopped.
-    return f"""{ENGINE}
-said=$(timeout 25 {project.command(is_offline=True)} config --format json {shlex.quote(project.service)} 2>/dev/null) || {{
+    return sh(t"""{ENGINE:raw}
+said=$(timeout 25 {project.command(is_offline=True):raw} config --format json {project.service} 2>/dev/null) || {{
   said=
   docker compose version > /dev/null 2>&1 || answer no-plugin "$(docker-compose version --short 2>/dev/null)"
 }}
 answer compose "$said"; answer home "$HOME"
 type -P nsenter > /dev/null || answer no-nsenter yes
-"""
+""")
 
 
 def _ask_image(image: str) -> str:
-    inspect = f"ask_docker image inspect -f '{{{{json .}}}}' -- {shlex.quote(image)} 2>/dev/null"
-    return f'answer {shlex.quote(f"image {image}")} "$(docker_is_up && {inspect})"\n'
+    inspect = sh(t"ask_docker image inspect -f '{{{{json .}}}}' -- {image} 2>/dev/null")
+    return sh(t'answer {f"image {image}"} "$(docker_is_up && {inspect:raw})"\n')
 
 
 def _refuse_portainer(host: str, project: Project, files: Files) -> None:
@@ -223,12 +224,12 @@ def not_applied(host: str, source: ComposeSource, differences: Iterable[Differen
     summary = f"Re-creating the container {source.rendered.container} would change {changes}."
     env_file = (f"{project.directory}/.env", *project.env_files)[-1]
     how = "on one host at a time" if starts else "which leaves etcd stopped, and rerun before you go on to another host"
-    remedy = (
-        f"If the container is right, correct {' or '.join(project.files)}. Write out a path that begins with `~`, and "
-        f"add the variables that came from your shell to {env_file}.\n"
-        f"If the files are right, re-create the container, {how}:\n"
-        f"  docker compose {project.options()} up {'-d' if starts else '--no-start'} --no-deps --force-recreate "
-        f"{shlex.quote(project.service)}"
+    remedy = sh(
+        t"If the container is right, correct {' or '.join(project.files):raw}. Write out a path that begins with `~`, and "
+        t"add the variables that came from your shell to {env_file:raw}.\n"
+        t"If the files are right, re-create the container, {how:raw}:\n"
+        t"  docker compose {project.options():raw} up {'-d' if starts else '--no-start':raw} --no-deps --force-recreate "
+        t"{project.service}"
     )
     return Problem("settings-not-applied", host, summary, remedy)
 
@@ -255,7 +256,7 @@ def _require_nsenter(host: str, project: Project, conf: EtcdConfig, files: Files
 
 
 def _recreate(project: Project) -> str:
-    return f"  docker compose {project.options()} up -d --no-deps {shlex.quote(project.service)}"
+    return sh(t"  docker compose {project.options():raw} up -d --no-deps {project.service}")
 
 
 def _require_lasting_data(host: str, source: ComposeSource, conf: EtcdConfig, created: Created | None) -> None:

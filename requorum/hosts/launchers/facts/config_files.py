@@ -4,6 +4,7 @@ import shlex
 from collections.abc import Iterable
 
 from requorum.common.parsing.file_secrets import redact_file
+from requorum.common.shell import sh
 from requorum.etcd.config.model import ConfigSource
 from requorum.hosts.launchers.containers.pod_profile import KUBEADM
 from requorum.remote.probes.files import PRINT_CONTENT, parse_files
@@ -46,7 +47,7 @@ def paths_of(source: ConfigSource) -> tuple[str, ...]:
 
 def command(paths: Iterable[str], questions: str = "") -> str:
     """Return the command that prints these files. `questions` is shell text that calls `answer TOPIC TEXT`."""
-    loop = f'for path in {shlex.join(paths)}; do print_file "$path"; done\n'
+    loop = sh(t'for path in {paths:words}; do print_file "$path"; done\n')
     if questions:
         loop += f'answer() {{ echo "answer=$(printf %s "$2" | base64 -w0) $1"; }}\n{questions}'
     return filtered(f"#: read etcd's settings\n{PRINT_FILE}{loop}", recorded)

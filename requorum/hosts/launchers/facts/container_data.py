@@ -10,6 +10,7 @@ from pathlib import PurePosixPath
 from shlex import quote
 
 from requorum.common.problems import Problem
+from requorum.common.shell import sh
 from requorum.etcd.config.compose.project import Created
 from requorum.etcd.config.compose.source import ComposeSource
 from requorum.etcd.config.model import EtcdConfig, host_path
@@ -130,11 +131,11 @@ def data_in_plain_container(host: str, container: Container, path: str) -> Probl
     pause = f"{engine} pause {name} && " if container.status == "running" else ""
     if pause:
         remedy += "A paused member does not vote. If the quorum needs it, the cluster is down until it runs again. "
-    remedy += (
-        "On one host at a time, copy the data to a new DIRECTORY while etcd is paused or stopped:\n"
-        f"  mkdir -m 700 DIRECTORY && {pause}{engine} cp {name}:{quote(path)}/. - | tar -x --numeric-owner -C DIRECTORY\n"
-        "Check that the copy is complete. Do not let this etcd run again, because the copy would lack its later writes. "
-        f"Replace the container by one with the same settings and `-v DIRECTORY:{path}`, and rerun."
+    remedy += sh(
+        t"On one host at a time, copy the data to a new DIRECTORY while etcd is paused or stopped:\n"
+        t"  mkdir -m 700 DIRECTORY && {pause:raw}{engine:raw} cp {name:raw}:{path}/. - | tar -x --numeric-owner -C DIRECTORY\n"
+        t"Check that the copy is complete. Do not let this etcd run again, because the copy would lack its later writes. "
+        t"Replace the container by one with the same settings and `-v DIRECTORY:{path:raw}`, and rerun."
     )
     return Problem("data-in-container", host, summary, remedy)
 
@@ -154,14 +155,18 @@ def _advise_move(source: ComposeSource, unmounted: Sequence[Unmounted]) -> str:
         target = PurePosixPath(directory.next_path)
         mounts.append(f"`{directory.placeholder}:{target}`")
         checks.append(
-            f"{compose} config {service} | grep -xA1 ' *source: {directory.placeholder}' | "
-            f"grep -qx {quote(f' *target: {target}')}"
+            sh(
+                t"{compose:raw} config {service:raw} | grep -xA1 ' *source: {directory.placeholder:raw}' | "
+                t"grep -qx {f' *target: {target}'}"
+            )
         )
         # Only an archive keeps the files' owner. `mv -T` replaces an empty directory, and no other.
         copies.append(
-            f"docker cp {container}:{quote(directory.path)}/. - | "
-            f'(to=\'{directory.placeholder}\' && mkdir -p "$to" && copy=$(mktemp -d "$to.XXXXXX") && '
-            'tar -x --numeric-owner -C "$copy" && mv -T "$copy" "$to") && [ "${PIPESTATUS[0]}" = 0 ]'
+            sh(
+                t"docker cp {container:raw}:{directory.path}/. - | "
+                t'(to=\'{directory.placeholder:raw}\' && mkdir -p "$to" && copy=$(mktemp -d "$to.XXXXXX") && '
+                t'tar -x --numeric-owner -C "$copy" && mv -T "$copy" "$to") && [ "${{PIPESTATUS[0]}}" = 0 ]'
+            )
         )
     commands = [*checks, f"docker stop {container}", *copies, f"{compose} up -d --no-deps {service}"]
     placeholders = " and ".join(directory.placeholder for directory in unmounted)

@@ -5,11 +5,10 @@ if the engine cannot be asked. The questions are for `config_files.command`.
 """
 
 import json
-import shlex
 from collections.abc import Iterable
 
 from requorum.common.problems import Problem
-from requorum.common.shell import assign, shell_script
+from requorum.common.shell import assign, sh, shell_script
 from requorum.etcd.config.docker import STORAGE_CONF
 from requorum.etcd.config.model import Volume, directory_of
 from requorum.hosts.launchers.containers.docker import ENGINE, START_ALONE
@@ -23,7 +22,7 @@ FUNCTIONS = (
 
 def ask_volumes(engine: str, names: Iterable[str], files: Files) -> None:
     """Raise UnreadFileError unless the engine has been asked about these volumes."""
-    if calls := "".join(f"ask_volume {shlex.quote(name)}\n" for name in names if f"volume {name}" not in files.answers):
+    if calls := "".join(sh(t"ask_volume {name}\n") for name in names if f"volume {name}" not in files.answers):
         raise UnreadFileError(questions=assign(engine=engine) + FUNCTIONS + calls)
 
 
@@ -63,10 +62,10 @@ def check_tag(host: str, engine: str, container: str, image: str, files: Files) 
     """Return a problem if a container was created from `image`, which now names another one. Raises UnreadFileError."""
     if "container image" not in files.answers:
         raise UnreadFileError(
-            questions=f"""{assign(engine=engine)}{FUNCTIONS}
-answer 'container image' "$(ask_engine container inspect -f '{{{{.Config.Image}}}} {{{{.Image}}}}' -- {shlex.quote(container)} &&
-  ask_engine image inspect -f '{{{{.Id}}}}' -- {shlex.quote(image)})"
-"""
+            questions=sh(t"""{assign(engine=engine):raw}{FUNCTIONS:raw}
+answer 'container image' "$(ask_engine container inspect -f '{{{{.Config.Image}}}} {{{{.Image}}}}' -- {container} &&
+  ask_engine image inspect -f '{{{{.Id}}}}' -- {image})"
+""")
         )
     match files.answers["container image"].split():
         case [name, now, later] if now != later and f"/{name}".endswith((f"/{image}", f"/{image}:latest")):
@@ -77,8 +76,8 @@ answer 'container image' "$(ask_engine container inspect -f '{{{{.Config.Image}}
 def moved_tag(host: str, engine: str, container: str, image: str, image_id: str) -> Problem:
     """Return the problem that an image was pulled, and the next start would change etcd's version unnoticed."""
     summary = f"{image} now names another image than the one that the container {container} has."
-    remedy = (
-        "A recovery re-creates the container. To keep etcd's version, first give the name back to that image:\n"
-        f"  {engine} tag {shlex.join((image_id, image))}"
+    remedy = sh(
+        t"A recovery re-creates the container. To keep etcd's version, first give the name back to that image:\n"
+        t"  {engine:raw} tag {(image_id, image):words}"
     )
     return Problem("settings-not-applied", host, summary, remedy)

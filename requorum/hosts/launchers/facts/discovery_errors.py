@@ -1,11 +1,11 @@
 """The errors of working out how a host runs etcd."""
 
 import json
-import shlex
 from collections.abc import Mapping
 from dataclasses import dataclass
 
 from requorum.common.problems import Problem
+from requorum.common.shell import sh
 from requorum.hosts.launchers.facts.known_programs import SUPERVISOR
 from requorum.hosts.launchers.facts.observed import Launcher
 from requorum.inventory.launching import START_COMMAND, STOP_COMMAND, VALUE
@@ -120,7 +120,7 @@ def advise_commands(unit: str = "", remark: str = "") -> CommandsAdvice:
     """Return how to give the start and stop commands in the inventory. Those of `unit` are proposed."""
     text = "Requorum can recover any etcd that it can stop and start. "
     if unit:
-        commands = Launching(f"systemctl start {shlex.quote(unit)}", f"systemctl stop {shlex.quote(unit)}")
+        commands = Launching(sh(t"systemctl start {unit}"), sh(t"systemctl stop {unit}"))
         remark = f"The suggested commands also stop anything else that {unit} runs."
         text += f"{remark} If that is acceptable, "
     else:

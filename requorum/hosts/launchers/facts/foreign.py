@@ -12,7 +12,7 @@ from dataclasses import dataclass
 
 from requorum.common import invocation
 from requorum.common.problems import Problem
-from requorum.common.shell import shell_script
+from requorum.common.shell import sh, shell_script
 from requorum.common.wording import command, lines
 from requorum.etcd.config import bitnami
 from requorum.etcd.config.compose.project import Project
@@ -261,7 +261,7 @@ def scripts_command(container: Container) -> str:
         for path in (posixpath.normpath(posixpath.join(folder, word)) for folder in folders):
             source = shlex.quote(f"{container.id}:{path}")
             read = f"timeout -k 1 10 {copy} {source} - 2>/dev/null | head -c 262144"
-            checks.append(f"! grep -aqE '^[^#]*{_CHANGE}' < <({read}) || echo {shlex.quote(path)}")
+            checks.append(sh(t"! grep -aqE '^[^#]*{_CHANGE:raw}' < <({read:raw}) || echo {path}"))
     guard = (ENGINE, "docker_is_up || exit 0") if container.engine == "docker" else ()
     return "\n".join(("#: read the entry script", *guard, *checks)) if checks else ""
 
@@ -310,7 +310,7 @@ def _advise_new_container(container: Container | None, data_dir: str) -> str:
     project = container.project if container else None
     if project is None:
         return text
-    up = f"docker compose {project.options()} up --no-start --no-deps --force-recreate {shlex.quote(project.service)}"
+    up = sh(t"docker compose {project.options():raw} up --no-start --no-deps --force-recreate {project.service}")
     return lines(f"{text} For such a member, replace --no-start with -d:", command(up))
 
 

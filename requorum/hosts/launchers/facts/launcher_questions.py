@@ -2,11 +2,10 @@
 
 import posixpath
 import re
-import shlex
 from collections.abc import Iterable
 from dataclasses import replace
 
-from requorum.common.shell import shell_script
+from requorum.common.shell import sh, shell_script
 from requorum.hosts.launchers.containers import docker
 from requorum.hosts.launchers.containers.docker import Container
 from requorum.hosts.launchers.facts.container_engine import FUNCTIONS
@@ -21,7 +20,7 @@ _PROGRAM = re.compile(r"(?<![\w./=:-])(?:\.?/[\w./@+-]+|[\w./-]+\.sh\b)")
 
 def first_questions(unit_pattern: str) -> str:
     """Return the questions that the launchers share: about containers, and about the units that match a pattern."""
-    calls = f"ask_docker_containers\nask_podman\nask_units {shlex.quote(unit_pattern)} {UNIT_DIRECTORIES}\n"
+    calls = sh(t"ask_docker_containers\nask_podman\nask_units {unit_pattern} {UNIT_DIRECTORIES:raw}\n")
     return FUNCTIONS + docker.LIST + shell_script(_SCRIPT) + calls
 
 
@@ -32,7 +31,7 @@ def ask(files: Files, function: str, topic: str, subjects: Iterable[str]) -> dic
     """
     answers = answers_about(files, topic)
     wanted = list(dict.fromkeys(subjects))
-    calls = [f"{function} {shlex.quote(subject)}\n" for subject in wanted if subject not in answers]
+    calls = [sh(t"{function:raw} {subject}\n") for subject in wanted if subject not in answers]
     if calls:
         raise UnreadFileError(questions=shell_script(_SCRIPT) + "".join(calls))
     return {subject: answers[subject] for subject in wanted}

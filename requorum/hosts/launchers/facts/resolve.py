@@ -13,7 +13,7 @@ from functools import partial
 from requorum.common.decisions import Decisions
 from requorum.common.parsing.env_file import Dialect
 from requorum.common.problems import Evidence, Problem
-from requorum.common.shell import shell_script
+from requorum.common.shell import sh, shell_script
 from requorum.etcd.config import env_file
 from requorum.etcd.config.command import UnfollowedError
 from requorum.etcd.config.compose.project import Project
@@ -532,7 +532,7 @@ def _unconfigured(host: str, discovered: Discovered, summary: str, unit: str) ->
         remedy = _IF_REPROVISIONED
     is_blank = not (discovered.processes or discovered.data)
     error = _as_error(Problem("config-missing", host, summary, remedy), _OR_LOST, is_blank=is_blank)
-    error.stop_command = f"systemctl stop {shlex.quote(unit)}" if unit else ""
+    error.stop_command = sh(t"systemctl stop {unit}") if unit else ""
     return error
 
 

@@ -4,9 +4,9 @@ It runs as root with an empty environment, so it lacks whatever etcd has inherit
 """
 
 import re
-from shlex import quote
 
 from requorum.common.problems import Problem
+from requorum.common.shell import sh
 from requorum.etcd.config.model import URL_SETTINGS
 from requorum.etcd.config.observation import DIRECTORY, USER, Observation
 from requorum.etcd.config.values import TLS_FILES, default_data_dir, default_wal_dir
@@ -24,7 +24,7 @@ def check_start_command(host: str, member: Observation, start: Observation, text
     user = member.get(USER)
     if start.get(USER) == "root" and user not in ("", "root", "0") and not may_switch_user(text):
         names.append(USER)
-        fixes.append(f"Make it switch to that user, for example with `runuser -u {quote(user)} --` before the program.")
+        fixes.append(sh(t"Make it switch to that user, for example with `runuser -u {user} --` before the program."))
     if not names:
         return None
     differences = [
@@ -80,4 +80,4 @@ def _describe_fix(name: str, member: Observation, start: Observation) -> str:
         return f"Remove `{spelling}`."
     if start.get("config-file"):
         return f"Set `{name}: {value}` in {start.get('config-file')}."
-    return f"Give etcd `{spelling}={quote(value)}`."
+    return sh(t"Give etcd `{spelling:raw}={value}`.")

@@ -3,6 +3,7 @@
 import shlex
 from dataclasses import replace
 
+from requorum.common.shell import sh
 from requorum.hosts.launchers.facts.observation_commands import Started
 from requorum.hosts.launchers.facts.observed import START_OUTPUT, Launcher
 from requorum.hosts.launchers.kinds.base import LauncherKind
@@ -32,7 +33,7 @@ class OperatorsCommands(LauncherKind):
 
     def detached_start_command(self, launcher: Launcher, directory: str) -> str:
         start = shlex.quote(launcher.start)
-        return f"(cd {shlex.quote(directory)} && setsid bash -c {start} < /dev/null >> {START_OUTPUT} 2>&1 &)"
+        return sh(t"(cd {directory} && setsid bash -c {start:raw} < /dev/null >> {START_OUTPUT:raw} 2>&1 &)")
 
 
 def _is_related(search: Search, choice: Recognized) -> bool:

@@ -4,6 +4,7 @@ import shlex
 from collections.abc import Sequence
 from dataclasses import replace
 
+from requorum.common.shell import sh
 from requorum.etcd.config.model import EtcdConfig
 from requorum.hosts.launchers.containers.docker import DOCKER, Container, is_member_command
 from requorum.hosts.launchers.facts.discovery import Discovered
@@ -37,11 +38,11 @@ class PlainContainer(LauncherKind):
 
     def quick_stop_command(self, launcher: Launcher, container: str) -> str:
         """A script often ignores SIGTERM."""
-        return f"{launcher.engine} stop -t 0 {shlex.quote(container)}"
+        return sh(t"{launcher.engine:raw} stop -t 0 {container}")
 
     def restart_command(self, launcher: Launcher, member: LaunchedMember) -> str:
         """Unlike a stop, this keeps a container that has --rm."""
-        return f"{launcher.engine} restart {shlex.quote(member.runtime.container)}"
+        return sh(t"{launcher.engine:raw} restart {member.runtime.container}")
 
     def starts_with_unit(self, launcher: Launcher) -> bool:
         return launcher.restart_policy in ("always", "unless-stopped")

@@ -8,7 +8,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 
-from requorum.common.shell import call, shell_script
+from requorum.common.shell import call, sh, shell_script
 from requorum.etcd.config.model import EtcdConfig
 from requorum.hosts.launchers.containers.docker import is_member_command
 from requorum.hosts.launchers.facts.discovery import MEMBER_NAME, Discovered
@@ -64,7 +64,7 @@ class Supervisord(LauncherKind):
         """`update` starts a program whose definition has changed, so the stop comes second."""
         control, _, program = launcher.stop.rpartition(" stop ")
         group = program.strip("'").partition(":")[0]
-        return f"{control} update {shlex.quote(group)} && {launcher.stop}"
+        return sh(t"{control:raw} update {group} && {launcher.stop:raw}")
 
 
 @dataclass(frozen=True)
@@ -111,8 +111,8 @@ class Program:
         return Launcher(
             Supervisord.name,
             self.phrase,
-            f"{control} start {shlex.quote(self.target)}",
-            f"{control} stop {shlex.quote(self.target)}",
+            sh(t"{control:raw} start {self.target}"),
+            sh(t"{control:raw} stop {self.target}"),
             unit=self.daemon.unit,
             log_files=tuple(filter(None, logs)),
             files=self.files,

@@ -11,12 +11,12 @@ from contextlib import ExitStack, contextmanager, suppress
 from datetime import UTC, datetime
 from functools import partial
 from pathlib import Path, PurePosixPath
-from shlex import join, quote
+from shlex import join
 
 from requorum.common.decisions import Decisions
 from requorum.common.parsing.backup_names import WORKSPACE_PREFIX
 from requorum.common.problems import Problem
-from requorum.common.shell import call, shell_script
+from requorum.common.shell import call, sh, shell_script
 from requorum.etcd.restore import Restore
 from requorum.hosts.facts.host import PKI_FACTS, HostFacts
 from requorum.hosts.facts.marker import RESTORED_PATH, Marker
@@ -152,4 +152,4 @@ def workspace(remote: Remote, parent: PurePosixPath) -> Iterator[PurePosixPath]:
         yield PurePosixPath(path)
     finally:
         with suppress(RemoteError):  # then the connection has ended, and the holder removes it
-            remote.run(harmless(f"rm -rf --one-file-system -- {quote(path)}"), seconds=300)
+            remote.run(harmless(sh(t"rm -rf --one-file-system -- {path}")), seconds=300)

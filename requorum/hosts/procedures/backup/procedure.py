@@ -6,12 +6,12 @@ from contextlib import ExitStack, closing
 from dataclasses import dataclass
 from datetime import datetime
 from pathlib import Path, PurePosixPath
-from shlex import quote
 from threading import Lock
 
 from requorum.audit.journal.file import Journal
 from requorum.common.parsing.backup_names import SNAPSHOT, SUMS
 from requorum.common.problems import Problem
+from requorum.common.shell import sh
 from requorum.etcd.api.responses import denial_in
 from requorum.etcd.snapshot import Snapshot
 from requorum.etcd.storage.errors import DataError
@@ -220,8 +220,8 @@ class HostJob:
         directory = self._paths(facts.name).snapshot("before", facts)  # where `back_up_v2` expects it
         expected = database_bytes(facts)
         self._apply([SaveSnapshot(facts.name, str(directory), size=expected)])
-        listed = remote.run(harmless(f"cat {quote(str(directory / SUMS))}")).stdout.partition(" ")[0]
-        script = watch_read("Fetch the snapshot", expected, f"cat {quote(str(directory))}/snapshot.db")
+        listed = remote.run(harmless(sh(t"cat {directory / SUMS}"))).stdout.partition(" ")[0]
+        script = watch_read("Fetch the snapshot", expected, sh(t"cat {directory}/snapshot.db"))
         if remote.fetch(script, local, seconds=STALL_SECONDS, size=expected) != listed:
             raise DataError("the fetched file does not have the SHA-256 that the host computed")
         with self._staging.storing(local.name):

@@ -13,7 +13,7 @@ from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from typing import ClassVar, cast
 
-from requorum.common.shell import assign, call, shell_script
+from requorum.common.shell import assign, call, sh, shell_script
 from requorum.etcd.api.client import PROBE
 from requorum.etcd.bump import DatabaseBump
 from requorum.etcd.storage.backend import Db, read_db
@@ -99,12 +99,12 @@ class StageBump(ScriptChange):
 
     def describe(self) -> str:
         if self.record is None:
-            return f"copy the data to {quote(self._path(Stage.STAGED))}; run a sandbox etcd with {_FORCE} on the copy"
+            return sh(t"copy the data to {self._path(Stage.STAGED)}; run a sandbox etcd with {_FORCE:raw} on the copy")
         force = f"run a sandbox etcd with {_FORCE} on the copy; " if self.force else ""
-        return (
-            f"copy the data to {quote(self._path(Stage.STAGED))}; {force}"
-            f"raise the copy's compacted revision by {self.record.bump}; "
-            "start a sandbox etcd on the copy, which must serve that revision and save a Raft snapshot"
+        return sh(
+            t"copy the data to {self._path(Stage.STAGED)}; {force:raw}"
+            t"raise the copy's compacted revision by {self.record.bump:raw}; "
+            t"start a sandbox etcd on the copy, which must serve that revision and save a Raft snapshot"
         )
 
     def test(self) -> str:

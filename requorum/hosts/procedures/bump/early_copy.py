@@ -12,7 +12,7 @@ from concurrent.futures import Future
 from dataclasses import dataclass, field, fields, replace
 from typing import Any, ClassVar
 
-from requorum.common.shell import call, shell_script
+from requorum.common.shell import call, sh, shell_script
 from requorum.etcd.storage.data_dir import DataDir
 from requorum.hosts.changes import sandbox
 from requorum.hosts.changes.backup import STAMP
@@ -70,7 +70,7 @@ class BumpAlongside(StageBump):
     def _run(self, shell: Shell, title: str, body: str) -> str:
         # The member is still running, and must not be short of memory. A sandbox may load all of the WAL.
         room = sandbox.require_room("0", database=4 * self.size)
-        return super()._run(shell, title, f"scratch={quote(self.scratch)}\n{room}\n{body}")
+        return super()._run(shell, title, sh(t"scratch={self.scratch}\n{room:raw}\n{body:raw}"))
 
     def _finish(self) -> str:
         return "flush_bump_copy"

@@ -1,9 +1,8 @@
 """The bump as its steps see it. Changes nothing but a copy of the data."""
 
-import shlex
-
 from requorum.audit.journal.records import Noted
 from requorum.common.problems import Problem
+from requorum.common.shell import sh
 from requorum.etcd.bump import DatabaseBump
 from requorum.etcd.restore import Restore
 from requorum.etcd.storage.backend import read_compact_revision
@@ -128,6 +127,6 @@ class BumpCheck:
 
     def compare_with_old_data(self, bumped_revision: int) -> tuple[list[Problem], str]:
         """Compare the survivor's keys with the data that was moved aside. The result is that of `compare_with_backup`."""
-        command = f"ls -dv {shlex.quote(self.old_data)}/[0-9]*/member/snap/db | tail -n 1"
+        command = sh(t"ls -dv {self.old_data}/[0-9]*/member/snap/db | tail -n 1")
         database = self._remote.run(harmless(command), seconds=30).stdout.strip()
         return compare_with_database(self._cluster, database, bumped_revision)

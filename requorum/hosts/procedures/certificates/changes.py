@@ -10,7 +10,7 @@ import shlex
 from collections.abc import Iterable
 from dataclasses import dataclass, replace
 
-from requorum.common.shell import assign, call, shell_script
+from requorum.common.shell import assign, call, sh, shell_script
 from requorum.hosts.changes.base import HAS_LABELS, UNFINISHED, ScriptChange, quote
 from requorum.hosts.diagnosis.preflight.certificate_contents import DEFAULT_KEY
 from requorum.hosts.facts.host import HostFacts
@@ -77,7 +77,7 @@ class MakeRequest(ScriptChange):
         for name, value in self.subject or [("CN", self.common_name)]:
             # openssl would take these characters for separators.
             subject += f"/{name}=" + re.sub(r"[/+\\]", r"\\\g<0>", value)
-        return f"-newkey {key} -subj {quote(subject)} -utf8"
+        return sh(t"-newkey {key:raw} -subj {subject} -utf8")
 
     @property
     def _config(self) -> str:
@@ -180,7 +180,7 @@ class SignWithKey(ScriptChange):
 
     def describe(self) -> str:
         subject = _describe_subject(self.common_name, self.names)
-        return f"openssl ca -keyfile {quote(self.key)} -days 365 -batch    ({subject})"
+        return sh(t"openssl ca -keyfile {self.key} -days 365 -batch    ({subject:raw})")
 
     def test(self) -> str:
         return f"[ -s {signed_path(self.request)} ]"
@@ -211,7 +211,7 @@ class InstallCertificates(ScriptChange):
     def describe(self) -> str:
         paths = ", ".join(dict.fromkeys(quote(path) for _, path in self.files))
         access = "same owner and mode" if self.keeps_access else f"0600, {self.owner}"
-        return f"cp {FOLDER}/… to {paths}    ({access}; replaced files are saved in {quote(self.aside)})"
+        return sh(t"cp {FOLDER:raw}/… to {paths:raw}    ({access:raw}; replaced files are saved in {self.aside})")
 
     def test(self) -> str:
         return f"[ -e {PLACED} ]"
@@ -250,7 +250,7 @@ class RestoreCertificates(ScriptChange):
     aside: str
 
     def describe(self) -> str:
-        return f"restore the certificates saved in {quote(self.aside)}; remove those that were added"
+        return sh(t"restore the certificates saved in {self.aside}; remove those that were added")
 
     def test(self) -> str:
         return f"[ ! -e {TARGETS} ]"

@@ -5,13 +5,12 @@ They are named, not renewed: their users and copies are unknown, and an expiry m
 
 import base64
 import posixpath
-import shlex
 from collections.abc import Collection
 from contextlib import suppress
 
 from cryptography import x509
 
-from requorum.common.shell import shell_script
+from requorum.common.shell import sh, shell_script
 from requorum.etcd.tls.clients import describe_expired_clients
 from requorum.hosts.diagnosis.preflight.certificate_files import configured_kinds, paths_of
 from requorum.hosts.diagnosis.preflight.clocks import clock_of
@@ -25,7 +24,7 @@ def build_listing_script(host: HostFacts) -> str:
         directories.update(posixpath.dirname(path) for path in paths_of(host, kind) if posixpath.isabs(path))
     if not directories:
         return ""
-    return f"set -- {shlex.join(sorted(directories))}\n" + shell_script("hosts/procedures/certificates/clients.sh")
+    return sh(t"set -- {sorted(directories):words}\n") + shell_script("hosts/procedures/certificates/clients.sh")
 
 
 def describe_expired(host: HostFacts, listing: str, renewed: Collection[str]) -> list[str]:

@@ -1,10 +1,10 @@
 """Read how much of a member's database is live data, and how far it is compacted. This changes nothing."""
 
 import base64
-import shlex
 from collections.abc import Iterable, Iterator
 from contextlib import suppress
 
+from requorum.common.shell import sh
 from requorum.etcd.storage.errors import DataError
 from requorum.etcd.storage.usage import Usage, estimate_usage
 from requorum.hosts.facts.host import HostFacts
@@ -49,7 +49,7 @@ def measure_backup(remote: Remote, backup: BackupPaths) -> Usage:
 
     Raises DataError, OSError or RemoteError.
     """
-    copies = f"{shlex.quote(str(backup.directory))}/etcd-*{shlex.quote(backup.recovery)}"
+    copies = sh(t"{backup.directory}/etcd-*{backup.recovery}")
     listing = remote.run(f"ls -dtr -- {copies}/snapshot.db {copies}/member/snap/db 2> /dev/null", seconds=60)
     oldest = listing.stdout.partition("\n")[0]
     if not oldest:
@@ -82,7 +82,7 @@ def has_started_since_edit(remote: Remote, facts: HostFacts) -> bool:
     booted = "$(awk '/^btime/ {print $2}' /proc/stat)"
     started = f"$(({booted} + {facts.processes[0].started} / $(getconf CLK_TCK)))"
     # Both parts of the start time are rounded down.
-    script = f'[ "$(stat -L -c %Y {shlex.quote(facts.conf.path)})" -le $(({started} + 1)) ]'
+    script = sh(t'[ "$(stat -L -c %Y {facts.conf.path})" -le $(({started:raw} + 1)) ]')
     with suppress(RemoteError):
         return remote.run(harmless(script)).exit == 0
     return False

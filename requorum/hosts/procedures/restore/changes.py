@@ -10,7 +10,7 @@ from dataclasses import dataclass, replace
 from functools import partial
 from typing import cast
 
-from requorum.common.shell import assign, call, shell_script
+from requorum.common.shell import assign, call, sh, shell_script
 from requorum.etcd.api.responses import Api, Member, MemberList, Status
 from requorum.etcd.bump import restore_flags
 from requorum.etcd.storage.detach import Plan, keeps_old_members, plan_bump, plan_forgetting_members
@@ -99,13 +99,13 @@ class StageRestore(ScriptChange):
 
     def describe(self) -> str:
         program = "etcdutl" if capabilities(self.version).has_etcdutl else "etcdctl"
-        restore = f"{program} snapshot restore {quote(self.snapshot)}"
+        restore = sh(t"{program:raw} snapshot restore {self.snapshot}")
         edit = f"; raise its compacted revision by {self.bump}" if self.edits_database else ""
         return f"{restore} {self._options()} --data-dir {_path(self.staging, Stage.STAGED)}{edit}"
 
     def test(self) -> str:
-        return f"""[ -d {_path(self.staging, Stage.INSTALLED)} ] || [ -d {_path(self.staging, Stage.STARTED)} ] ||
-  [ "$(cat {_path(self.staging, Stage.STAGED)}/options 2>/dev/null)" = {quote(self._options())} ]"""
+        return sh(t"""[ -d {_path(self.staging, Stage.INSTALLED):raw} ] || [ -d {_path(self.staging, Stage.STARTED):raw} ] ||
+  [ "$(cat {_path(self.staging, Stage.STAGED):raw}/options 2>/dev/null)" = {self._options()} ]""")
 
     def act(self) -> str:
         options = self._options()
@@ -179,8 +179,8 @@ class InstallRestored(ScriptChange):
 
     def describe(self) -> str:
         data_dir = self.staging.rpartition("/")[0]
-        wal = f"\nmv {quote(data_dir)}/member/wal/* {quote(self.wal_dir)}/" if self.wal_dir else ""
-        return f"mv {_path(self.staging, Stage.STAGED)}/member {quote(data_dir)}/{wal}"
+        wal = sh(t"\nmv {data_dir}/member/wal/* {self.wal_dir}/") if self.wal_dir else ""
+        return sh(t"mv {_path(self.staging, Stage.STAGED):raw}/member {data_dir}/{wal:raw}")
 
     def test(self) -> str:
         installed, data = _path(self.staging, Stage.INSTALLED), quote(self.staging.rpartition("/")[0])
@@ -240,7 +240,7 @@ class RemoveStaging(ScriptChange):
     can_share_command = True
 
     def describe(self) -> str:
-        return f"rm -r {quote(self.staging)}.*"
+        return sh(t"rm -r {self.staging}.*")
 
     def test(self) -> str:
         return " && ".join(f"[ ! -e {_path(self.staging, stage)} ]" for stage in Stage)
@@ -262,7 +262,7 @@ class DiscardRestored(RemoveStaging):
     """Allow for a copy that is still being made, and for deleting a large database."""
 
     def describe(self) -> str:
-        return f"rm -r {quote(self.staging)}.*    (and the restored data, if it is in place and unused)"
+        return sh(t"rm -r {self.staging}.*    (and the restored data, if it is in place and unused)")
 
     def act(self) -> str:
         return (

@@ -14,7 +14,7 @@ from pathlib import PurePosixPath
 from shlex import quote
 
 from requorum.common.problems import Problem
-from requorum.common.shell import assign, call, shell_script
+from requorum.common.shell import assign, call, sh, shell_script
 from requorum.etcd.snapshot import Snapshot
 from requorum.hosts.changes import sandbox, sandbox_restore
 from requorum.hosts.changes.backup import DIGEST
@@ -117,7 +117,7 @@ inspect_upload_destination"""
         """Remove the copy and the directories that were made for it. Return whether that succeeded."""
         made = [self.directory, *self.directory.parents][: before.missing_directories]
         files = [f"{self.path}.part"] + [str(self.path)] * (not before.has_file)
-        lines = [f"rm -f {' '.join(map(quote, files))} || exit 1", *(f"rmdir {quote(str(path))}" for path in made)]
+        lines = [f"rm -f {' '.join(map(quote, files))} || exit 1", *(sh(t"rmdir {path}") for path in made)]
         with suppress(RemoteError):
             return self.remote.run(harmless("\n".join([*lines, "exit 0"])), seconds=120).exit == 0
         return False
@@ -277,21 +277,21 @@ def trial_script(snapshot: Snapshot, path: str, scratch: str, data_dir: str, ver
     """
     query = shell_script("hosts/procedures/restore/count_keys.sh") + call("count_restored_keys", snapshot.revision)
     title = "Restore the snapshot in a sandbox"
-    return f"""#: restore the snapshot in a sandbox, start etcd on it, and remove it
-{WATCH}
-{sandbox_restore.define_functions(version)}
-owner={quote(data_dir)}/.
+    return sh(t"""#: restore the snapshot in a sandbox, start etcd on it, and remove it
+{WATCH:raw}
+{sandbox_restore.define_functions(version):raw}
+owner={data_dir}/.
 [ -d "$owner" ] || owner=/
 trial() {{
-{sandbox.prepare(quote(scratch), '"$owner"', version, loading)}
+{sandbox.prepare(quote(scratch), '"$owner"', version, loading):raw}
 read -r trial_began _ < /proc/uptime
-{sandbox_restore.restore(path, checks_hash=snapshot.has_checksum, title=title, size=snapshot.size)}
+{sandbox_restore.restore(path, checks_hash=snapshot.has_checksum, title=title, size=snapshot.size):raw}
 read -r trial_restored _ < /proc/uptime
-{sandbox_restore.answer(query, auth_enabled=snapshot.auth_enabled)} || return 1
+{sandbox_restore.answer(query, auth_enabled=snapshot.auth_enabled):raw} || return 1
 read -r trial_served _ < /proc/uptime
 echo "uptimes $trial_began $trial_restored $trial_served" >&2
 }}
-trial"""
+trial""")
 
 
 def _describe_difference(answer: str, snapshot: Snapshot) -> str:

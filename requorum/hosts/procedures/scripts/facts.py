@@ -7,7 +7,7 @@ from dataclasses import replace
 from functools import cached_property
 
 from requorum.common.problems import Problem
-from requorum.common.shell import shell_script
+from requorum.common.shell import sh, shell_script
 from requorum.etcd.config.compose.project import Created
 from requorum.etcd.config.model import host_path
 from requorum.etcd.config.shell import SHELLS
@@ -249,6 +249,6 @@ class LauncherScripts:
     def _test(self, paths: Mapping[FileTest, str]) -> dict[FileTest, bool]:
         calls = []
         for number, (test, path) in enumerate(paths.items()):
-            calls.append(f"! test {test[0]} {shlex.quote(path)} || answer {number} yes")
+            calls.append(sh(t"! test {test[0]:raw} {path} || answer {number:raw} yes"))
         answers = self._ask(*calls) if calls else {}
         return {test: str(number) in answers for number, test in enumerate(paths)}

@@ -2,9 +2,9 @@
 
 from collections.abc import Iterator
 from itertools import pairwise
-from shlex import quote
 
 from requorum.common.request import UndeleteRequest
+from requorum.common.shell import sh
 from requorum.etcd.api.client import Pair
 from requorum.etcd.snapshot import Replayed
 from requorum.etcd.storage.key_order import prefix_end
@@ -48,7 +48,7 @@ class HostKeys(OldKeys):
             yield from HostClient(remote).read_range(start, end, revision, values=values)
 
     def _list_remembered(self, member: str) -> Iterator[str]:
-        script = harmless(f"cat {quote(self.resume_file(member))} 2> /dev/null")
+        script = harmless(sh(t"cat {self.resume_file(member)} 2> /dev/null"))
         for host in self._run.reached:
             if path := self._run.remotes[host].run(script).stdout.strip():
                 yield f"{host}:{path}"

@@ -3,7 +3,7 @@
 from dataclasses import dataclass
 
 from requorum.common.parsing.backup_names import SUMS
-from requorum.common.shell import assign, call, shell_script
+from requorum.common.shell import assign, call, sh, shell_script
 from requorum.etcd.storage.v2_keys import READ2
 from requorum.hosts.changes import sandbox
 from requorum.hosts.changes.base import ScriptChange, quote
@@ -77,9 +77,11 @@ class BackUpV2(ScriptChange):
 
     def describe(self) -> str:
         directory, to = quote(self.scratch), quote(self.to)
-        own_wal = f" and {quote(self.wal)}" if self.wal else ""
+        own_wal = sh(t" and {self.wal}") if self.wal else ""
         lines = [
-            f"start a sandbox etcd in {directory} on a copy of {quote(self.source)}{own_wal}; list its v2 keys in {to}"
+            sh(
+                t"start a sandbox etcd in {directory:raw} on a copy of {self.source}{own_wal:raw}; list its v2 keys in {to:raw}"
+            )
         ]
         if self.by_etcdctl:
             lines.append(f"ETCDCTL_API=2 etcdctl backup --data-dir {directory}/data --backup-dir {to}/data")
@@ -87,7 +89,7 @@ class BackUpV2(ScriptChange):
         return "\n".join(lines)
 
     def test(self) -> str:
-        return f"[ -f {quote(self.to)}/{SUMS} ]"
+        return sh(t"[ -f {self.to}/{SUMS:raw} ]")
 
     def act(self) -> str:
         source = quote(self.source)

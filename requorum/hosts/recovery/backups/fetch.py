@@ -15,7 +15,6 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field
 from pathlib import Path, PurePosixPath
-from shlex import quote
 from typing import cast
 
 from requorum.audit.journal.file import Journal, JournalError, Tail
@@ -23,6 +22,7 @@ from requorum.audit.journal.records import BackupVerified, FetchPending, Noted, 
 from requorum.common.fetched import find_directories, locate
 from requorum.common.parsing.backup_names import ENCRYPTED, SUMS
 from requorum.common.problems import Problem
+from requorum.common.shell import sh
 from requorum.common.wording import lines
 from requorum.hosts.changes.archive import find_fault
 from requorum.hosts.changes.fetch import Downloads, FetchCancelledError, FetchTree
@@ -161,7 +161,7 @@ class _Fetcher:
         """Link an earlier run's archive if it equals the host's copy, and return its SHA-256; otherwise empty."""
         if (earlier := _earlier_archives(self._run).get((change.host, change.source))) is None:
             return ""
-        sums = shell.run(harmless(f"cat {quote(change.source)}/{SUMS}"), seconds=30).stdout
+        sums = shell.run(harmless(sh(t"cat {change.source}/{SUMS:raw}")), seconds=30).stdout
         with suppress(OSError):  # not every file system has hard links
             if not find_fault(earlier, sums):
                 os.link(earlier, change.to)
@@ -216,9 +216,9 @@ def finish_fetches(executor: Executor, run: Run) -> None:
 def _list_copies(run: Run, host: str) -> list[tuple[str, Copy]]:
     """Return this recovery's complete copies, newest first, each with the position in its name."""
     directory = run.inventory.backup.directory
-    script = f"""#: list the complete copies of this recovery
-cd {quote(str(directory))} 2>/dev/null || exit 0
-for copy in etcd-*-{quote(run.recovery)}; do [ ! -f "$copy"/{SUMS} ] || du -s -B1 "$copy" || exit; done"""
+    script = sh(t"""#: list the complete copies of this recovery
+cd {directory} 2>/dev/null || exit 0
+for copy in etcd-*-{run.recovery}; do [ ! -f "$copy"/{SUMS:raw} ] || du -s -B1 "$copy" || exit; done""")
     result = run.remotes[host].run(harmless(script), seconds=60)
     if result.exit != 0:
         advice = "Check that directory's disk (dmesg). Then rerun."

@@ -1,12 +1,12 @@
 """Verify that the backup of a member's data is complete and readable. Changes nothing."""
 
 import re
-import shlex
 from pathlib import PurePosixPath
 
 from requorum.common.decisions import Decisions
 from requorum.common.parsing.backup_names import SUMS
 from requorum.common.problems import Evidence, Problem
+from requorum.common.shell import sh
 from requorum.common.wording import rerun_with
 from requorum.etcd.storage.errors import DataError
 from requorum.hosts.recovery.fixtures.cluster import Cluster, EtcdMember, discard_advice
@@ -40,7 +40,7 @@ def check_copy_complete(cluster: Cluster, etcd: EtcdMember) -> list[Problem]:
     if cluster.surveyed_revision(etcd) or facts.db_only_revision:
         required.append((paths.data(facts), has_database, "database"))
     remote, copies = cluster.run.remotes[etcd.name], dict.fromkeys(copy for copy, _, _ in required)
-    sums = {copy: remote.run(harmless(f"cat {shlex.quote(f'{copy}/{SUMS}')}"), seconds=30).stdout for copy in copies}
+    sums = {copy: remote.run(harmless(sh(t"cat {f'{copy}/{SUMS}'}")), seconds=30).stdout for copy in copies}
     return [
         Problem(
             "backup-incomplete",

@@ -1,10 +1,10 @@
 """Provide the kept and the discarded data of hosts. Nothing on a host is changed."""
 
 import os
-import shlex
 from pathlib import Path
 
 from requorum.audit.journal.records import BackupVerified
+from requorum.common.shell import sh
 from requorum.etcd.storage.errors import DataError
 from requorum.hosts.diagnosis.assessment.histories import has_history
 from requorum.hosts.diagnosis.assessment.versions import DIFFERS, NOT_COMPARED
@@ -79,9 +79,9 @@ class HostData:
         aside = f"{conf.data_dir}/{aside_directory(run.recovery)}"
         # The first pass of the move has the original files.
         wal = "log/1" if conf.own_wal_dir else f"1{conf.wal_dir.removeprefix(conf.data_dir)}"
-        script = f"""[ -d {shlex.quote(aside)} ] || exit 0
-cd {shlex.quote(aside)} || exit
-for part in 1/member/snap {shlex.quote(wal)}; do [ ! -d "$part" ] || du -sL -B1 "$part" || exit; done"""
+        script = sh(t"""[ -d {aside} ] || exit 0
+cd {aside} || exit
+for part in 1/member/snap {wal}; do [ ! -d "$part" ] || du -sL -B1 "$part" || exit; done""")
         result = remote.run(harmless(script), seconds=60)
         if result.exit != 0:
             raise DataError(f"{aside} cannot be read: {result.stderr.strip()}")
@@ -96,7 +96,7 @@ for part in 1/member/snap {shlex.quote(wal)}; do [ ! -d "$part" ] || du -sL -B1 
         require_room(run.backup_folder, total)
         # Under the name of a data backup, a later search for snapshots would recommend it.
         archive = run.backup_folder / f"{host}-discarded.tar.gz"
-        send = f"set -o pipefail\nnice tar -C {shlex.quote(aside)} -hS -cf - {shlex.join(sizes)} | nice gzip -1"
+        send = sh(t"set -o pipefail\nnice tar -C {aside} -hS -cf - {sizes:words} | nice gzip -1")
         digest = remote.fetch(watch_read("Fetch the old data", total, send), archive, seconds=STALL_SECONDS, size=total)
         name = run.copies.name_of(archive)
         run.journal.add(BackupVerified(run.step, host, aside, name, digest, "the files that were moved aside"))

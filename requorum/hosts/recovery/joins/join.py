@@ -4,7 +4,6 @@ A voter that does not respond can stop all writes.
 """
 
 import json
-import shlex
 import threading
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
@@ -13,6 +12,7 @@ from functools import partial
 from requorum.audit.journal.file import JournalError
 from requorum.common import progress
 from requorum.common.problems import Problem
+from requorum.common.shell import sh
 from requorum.common.threads import map_concurrently, read_each
 from requorum.common.wording import lines
 from requorum.etcd.alarms import find_full_members
@@ -184,10 +184,12 @@ def read_catch_up(run: Run, etcd: EtcdMember) -> tuple[int, ...]:
 
     The revision is left out if etcd does not respond, and both are if the host does not.
     """
-    script = harmless(f"""#: measure how far the member has caught up
-{CTL}du -sm {shlex.quote(etcd.surveyed.conf.snap_dir)}/ | cut -f 1
+    script = harmless(
+        sh(t"""#: measure how far the member has caught up
+{CTL:raw}du -sm {etcd.surveyed.conf.snap_dir}/ | cut -f 1
 [[ ! $(PATIENCE=1s ctl endpoint status -w json) =~ '"revision":'([0-9]+) ]] || echo "${{BASH_REMATCH[1]}}"
 """)
+    )
     try:
         return tuple(map(int, run.remotes[etcd.name].run(script, seconds=15).stdout.split()))
     except RemoteError, ValueError:
@@ -211,8 +213,10 @@ def showing_catch_up(cluster: Cluster, joiner: EtcdMember) -> Iterator[None]:
 @contextmanager
 def showing_growth(remote: Remote, snap_dir: str, total: int) -> Iterator[None]:
     """Poll the size of the largest file in `snap_dir`: etcd receives a snapshot under one name, and renames it twice."""
-    script = harmless(f"""#: measure the database that is being received
-find -H {shlex.quote(snap_dir)} -maxdepth 1 -type f -printf '%s\\n' 2>/dev/null | sort -n | tail -n 1""")
+    script = harmless(
+        sh(t"""#: measure the database that is being received
+find -H {snap_dir} -maxdepth 1 -type f -printf '%s\\n' 2>/dev/null | sort -n | tail -n 1""")
+    )
     finished = threading.Event()
 
     def poll(task: progress.Task) -> None:

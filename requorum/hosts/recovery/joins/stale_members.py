@@ -3,7 +3,6 @@
 Before the forced start, such a host stops the run. After it, the host is fenced and its data is compared with the survivor's.
 """
 
-import shlex
 import socket
 import time
 from collections import Counter
@@ -17,6 +16,7 @@ from urllib.parse import urlsplit
 
 from requorum.common import invocation
 from requorum.common.problems import Problem
+from requorum.common.shell import sh
 from requorum.common.threads import map_concurrently, start_daemon
 from requorum.etcd.api.client import PROBE
 from requorum.etcd.storage.backend import Db, read_db
@@ -221,7 +221,7 @@ def is_still_empty(cluster: Cluster, facts: HostFacts) -> bool:
 
 
 def _has_wal(run: Run, facts: HostFacts) -> bool:
-    script = f"ls {shlex.quote(facts.conf.wal_dir)} 2>/dev/null | grep '[.]wal$' || true"
+    script = sh(t"ls {facts.conf.wal_dir} 2>/dev/null | grep '[.]wal$' || true")
     return bool(run.remotes[facts.name].run(script, seconds=30).stdout.strip())
 
 

@@ -9,7 +9,7 @@ from dataclasses import dataclass
 
 import yaml
 
-from requorum.common.shell import assign, call, shell_script
+from requorum.common.shell import assign, call, sh, shell_script
 from requorum.etcd.config import bitnami, traced, yaml_file
 from requorum.etcd.config.compose.project import Project
 from requorum.etcd.config.model import ConfigError, EtcdConfig, Launch, variable_of
@@ -84,7 +84,7 @@ class FenceService(ScriptChange):
     container: str
 
     def describe(self) -> str:
-        return f"docker update --restart=no {quote(self.container)} (the policy is saved in {FENCE})"
+        return sh(t"docker update --restart=no {self.container} (the policy is saved in {FENCE:raw})")
 
     def test(self) -> str:
         return f"{_FUNCTIONS}[ -f {FENCE} ] && current=$(policies) && ! grep -qvxE 'no|' <<< \"$current\""
@@ -112,7 +112,7 @@ class UnfenceService(ScriptChange):
     """No start follows. Otherwise a stopped container gets no policy, because its settings may be outdated."""
 
     def describe(self) -> str:
-        restore = f", after restoring the restart policy of {quote(self.container)}" if self.stays_stopped else ""
+        restore = sh(t", after restoring the restart policy of {self.container}") if self.stays_stopped else ""
         return f"rm {FENCE}{restore}"
 
     def test(self) -> str:
@@ -172,7 +172,9 @@ class StartService(Start):
     """Wait until etcd has a leader. Otherwise wait only for its process."""
 
     def describe(self) -> str:
-        return f"docker compose {self.project.options()} up -d --no-deps --force-recreate {quote(self.project.service)}"
+        return sh(
+            t"docker compose {self.project.options():raw} up -d --no-deps --force-recreate {self.project.service}"
+        )
 
     def test(self) -> str:
         serves = "serves && " if self.serves else ""

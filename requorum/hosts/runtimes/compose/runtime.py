@@ -6,6 +6,7 @@ from typing import cast
 
 from requorum.common.parsing.env_file import Dialect
 from requorum.common.problems import Problem
+from requorum.common.shell import sh
 from requorum.etcd.config import bitnami
 from requorum.etcd.config.compose.source import ComposeSource
 from requorum.etcd.config.model import ConfigError
@@ -46,7 +47,7 @@ class SaveContainerLog(SavePodLog):
     """Save the log that Docker deletes together with the container."""
 
     def describe(self) -> str:
-        return f"save the container's log to {shlex.quote(self.to)}/etcd.log"
+        return sh(t"save the container's log to {self.to}/etcd.log")
 
 
 @dataclass(frozen=True)
@@ -148,7 +149,7 @@ class Compose(Runtime):
         state = facts.unit.runtime.compose
         if state.restart in ("always", "unless-stopped") or state.launchers:
             return ""
-        update = f"docker update --restart=always {shlex.quote(facts.unit.runtime.container)}"
+        update = sh(t"docker update --restart=always {facts.unit.runtime.container}")
         return (
             f"Docker does not start etcd at boot, because its container's restart policy is `{state.restart}`. Unless "
             f"something else starts it, give the service `restart: always` and run `{update}`, which restarts nothing."
@@ -160,9 +161,9 @@ class Compose(Runtime):
 
     def keep_stopped_command(self, facts: HostFacts) -> str:
         state, name = facts.unit.runtime.compose, shlex.quote(facts.unit.runtime.container)
-        disable = f"systemctl disable {shlex.join(state.launchers)} && " if state.launchers else ""
+        disable = sh(t"systemctl disable {state.launchers:words} && ") if state.launchers else ""
         if state.policy_files:  # `docker update` needs the daemon, which would start etcd first
-            return f"{disable}systemctl stop docker && {_NO_POLICY} {shlex.join(state.policy_files)}"
+            return sh(t"{disable:raw}systemctl stop docker && {_NO_POLICY:raw} {state.policy_files:words}")
         return f"{disable}docker update --restart=no {name} && docker stop {name}"
 
     def restart_command(self, facts: HostFacts) -> str:
@@ -175,7 +176,7 @@ class Compose(Runtime):
         return _command(facts, "config")
 
     def log_command(self, facts: HostFacts) -> str:
-        return f"docker logs --tail 50 {shlex.quote(facts.unit.runtime.container)}"
+        return sh(t"docker logs --tail 50 {facts.unit.runtime.container}")
 
     def force_path(self, facts: HostFacts) -> str:
         return FORCE
@@ -188,7 +189,7 @@ def _source(facts: HostFacts) -> ComposeSource:
 def _command(facts: HostFacts, subcommand: str) -> str:
     """Return a Compose command on etcd's service that the operator can run in any directory."""
     project = _source(facts).project
-    return f"docker compose {project.options()} {subcommand} {shlex.quote(project.service)}"
+    return sh(t"docker compose {project.options():raw} {subcommand:raw} {project.service}")
 
 
 def _check_no_launcher(facts: HostFacts) -> list[Problem]:

@@ -13,9 +13,9 @@ A launcher's script may also add or remove members, so every start is behind the
 import base64
 from dataclasses import dataclass, field
 
-from requorum.common.shell import assign, call, shell_script
+from requorum.common.shell import assign, call, sh, shell_script
 from requorum.etcd.storage.wal import sandbox_log
-from requorum.hosts.changes.base import HAS_LABELS, ScriptChange, quote
+from requorum.hosts.changes.base import HAS_LABELS, ScriptChange
 from requorum.hosts.changes.data_dir import MOVE_FUNCTIONS
 from requorum.hosts.changes.guard import LAUNCH
 from requorum.hosts.changes.service import CLOSE_STALLED, SERVES, Start, StopEtcd, started, with_own_file
@@ -43,10 +43,10 @@ class PlaceFence(ScriptChange):
     path: str
 
     def describe(self) -> str:
-        return f"touch {quote(self.path)} (etcd exits at its start while this file exists)"
+        return sh(t"touch {self.path} (etcd exits at its start while this file exists)")
 
     def test(self) -> str:
-        return f"[ -f {quote(self.path)} ]"
+        return sh(t"[ -f {self.path} ]")
 
     def act(self) -> str:
         return f"{_FUNCTIONS}place_fence"
@@ -60,10 +60,10 @@ class RemoveFence(ScriptChange):
     path: str
 
     def describe(self) -> str:
-        return f"rm {quote(self.path)}"
+        return sh(t"rm {self.path}")
 
     def test(self) -> str:
-        return f"[ ! -f {quote(self.path)} ]"
+        return sh(t"[ ! -f {self.path} ]")
 
     def act(self) -> str:
         return f"{_FUNCTIONS}remove_fence"
@@ -160,10 +160,10 @@ class WriteFirstWal(ScriptChange):
     cluster_id: int = field(compare=False, repr=False)
 
     def describe(self) -> str:
-        return f"create the new member's first WAL in {quote(self.wal_dir)}"
+        return sh(t"create the new member's first WAL in {self.wal_dir}")
 
     def test(self) -> str:
-        return f'set -- {quote(self.wal_dir)}/*.wal; [ -e "$1" ]'
+        return sh(t'set -- {self.wal_dir}/*.wal; [ -e "$1" ]')
 
     def act(self) -> str:
         records = sandbox_log.encode_empty_log(self.member_id, self.cluster_id)

@@ -6,6 +6,7 @@ from typing import cast
 
 from requorum.common.parsing.env_file import Dialect
 from requorum.common.problems import ETCD_GUIDE, Problem
+from requorum.common.shell import sh
 from requorum.etcd.versions import capabilities
 from requorum.hosts.changes.base import ScriptChange
 from requorum.hosts.changes.data_dir import CreateDataDir
@@ -138,7 +139,9 @@ class DataOnly(Runtime):
 
     def keep_stopped_command(self, facts: HostFacts) -> str:
         if _launcher(facts).is_lost_on_stop:
-            return f"{_fence_command(facts)} && {_launcher(facts).engine} pause {shlex.quote(facts.unit.runtime.container)}"
+            return sh(
+                t"{_fence_command(facts):raw} && {_launcher(facts).engine:raw} pause {facts.unit.runtime.container}"
+            )
         return f"{_fence_command(facts)} && {_launcher(facts).stop}"
 
     def restart_command(self, facts: HostFacts) -> str:
@@ -154,16 +157,16 @@ class DataOnly(Runtime):
     def definition_command(self, facts: HostFacts) -> str:
         launcher = _launcher(facts)
         if launcher.engine:
-            return f"{launcher.engine} container inspect {shlex.quote(facts.unit.runtime.container)}"
+            return sh(t"{launcher.engine:raw} container inspect {facts.unit.runtime.container}")
         return shlex.join(["cat", *launcher.files]) if launcher.files else "ps -ww -o args -C etcd"
 
     def log_command(self, facts: HostFacts) -> str:
         launcher = _launcher(facts)
         if launcher.log_files:
-            return f"tail -n 50 {shlex.join(launcher.log_files)}"
+            return sh(t"tail -n 50 {launcher.log_files:words}")
         if launcher.engine:
-            return f"{launcher.engine} logs --tail 50 {shlex.quote(facts.unit.runtime.container)}"
-        return f"journalctl -u {shlex.quote(launcher.unit)}" if launcher.unit else f"tail -n 50 {START_OUTPUT}"
+            return sh(t"{launcher.engine:raw} logs --tail 50 {facts.unit.runtime.container}")
+        return sh(t"journalctl -u {launcher.unit}") if launcher.unit else f"tail -n 50 {START_OUTPUT}"
 
     def force_path(self, facts: HostFacts) -> str:
         return ""
@@ -207,7 +210,7 @@ def _launcher(facts: HostFacts) -> Launcher:
 
 
 def _fence_command(facts: HostFacts) -> str:
-    touch = f"touch {shlex.quote(facts.unit.runtime.fence)}"
+    touch = sh(t"touch {facts.unit.runtime.fence}")
     if facts.machine.data_exists:
         return touch
     create = CreateDataDir(facts.name, facts.conf.data_dir, facts.advisor.owner(facts) or "root")

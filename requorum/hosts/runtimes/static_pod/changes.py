@@ -3,7 +3,7 @@
 from dataclasses import dataclass, replace
 from typing import ClassVar
 
-from requorum.common.shell import assign, call, shell_script
+from requorum.common.shell import assign, call, sh, shell_script
 from requorum.hosts.changes.base import ScriptChange, atomic_copy, quote
 from requorum.hosts.changes.config import force_only_once
 from requorum.hosts.changes.files import WriteFile
@@ -74,7 +74,7 @@ class ParkManifest(ScriptChange):
     """The destination. It must be outside the manifest directory, where every file is run."""
 
     def describe(self) -> str:
-        return f"mv {MANIFEST} {quote(self.to)}"
+        return sh(t"mv {MANIFEST:raw} {self.to}")
 
     def test(self) -> str:
         return f"{IS_RUNNING}\n[ ! -e {MANIFEST} ] && [ -f {self.to} ] && ! etcd_lives"
@@ -152,15 +152,15 @@ class SaveManifest(ScriptChange):
     sha256: str
 
     def describe(self) -> str:
-        return f"cp -a {quote(self.at)} {SAVED_MANIFEST}"
+        return sh(t"cp -a {self.at} {SAVED_MANIFEST:raw}")
 
     def test(self) -> str:
-        return f'[ "$(sha256sum 2>/dev/null < {SAVED_MANIFEST})" = {quote(self.sha256 + "  -")} ]'
+        return sh(t'[ "$(sha256sum 2>/dev/null < {SAVED_MANIFEST:raw})" = {self.sha256 + "  -"} ]')
 
     def act(self) -> str:
-        return f"""[ "$(sha256sum < {quote(self.at)})" = {quote(self.sha256 + "  -")} ] || {{
-  echo {quote(self.at)}" has changed since it was read. Something else is editing it." >&2; return 1; }}
-{atomic_copy(quote(self.at), SAVED_MANIFEST)}"""
+        return sh(t"""[ "$(sha256sum < {self.at})" = {self.sha256 + "  -"} ] || {{
+  echo {self.at}" has changed since it was read. Something else is editing it." >&2; return 1; }}
+{atomic_copy(quote(self.at), SAVED_MANIFEST):raw}""")
 
     def after(self, facts: HostFacts) -> HostFacts:
         pod = facts.unit.pod

@@ -4,10 +4,10 @@ An edit of the manifest replaces the pod, so settings are edited only while it i
 """
 
 import re
-import shlex
 from dataclasses import dataclass, replace
 
 from requorum.common.problems import Problem
+from requorum.common.shell import sh
 from requorum.etcd.config.manifest import with_force
 from requorum.etcd.config.model import ConfigError
 from requorum.hosts.changes.backup import SavePodLog
@@ -187,4 +187,4 @@ def _format_end_command(facts: HostFacts) -> str:
     pattern = f"^[^ ]*etcd( .*)? --data-dir[= ]{data_dir}( |$)"
     if not facts.has_flag("data-dir"):  # The manifest gives it in a variable or a file.
         pattern = "^etcd( |$)"
-    return f"{{ pkill -f {shlex.quote(pattern)} --ns 1 --nslist net || true; }}"
+    return sh(t"{{ pkill -f {pattern} --ns 1 --nslist net || true; }}")

@@ -7,7 +7,7 @@ only in its memory, as is its count of failed probes. So these changes restart t
 
 from dataclasses import dataclass
 
-from requorum.common.shell import assign, call, shell_script
+from requorum.common.shell import assign, call, sh, shell_script
 from requorum.etcd.config.env_file import FORCE_MARK
 from requorum.etcd.config.manifest import FORCE_ITEM, UNFORCE_SED, with_force
 from requorum.hosts.changes.base import ScriptChange, quote
@@ -57,10 +57,10 @@ class StopPod(ScriptChange):
     to: str = _PARKED
 
     def describe(self) -> str:
-        return f"mv {_HOME} {quote(self.to)}, end etcd with SIGTERM, and systemctl try-restart {self.node}"
+        return sh(t"mv {_HOME:raw} {self.to}, end etcd with SIGTERM, and systemctl try-restart {self.node:raw}")
 
     def test(self) -> str:
-        return f"{IS_RUNNING}\n[ ! -e {_HOME} ] && [ -f {quote(self.to)} ] && ! etcd_lives"
+        return sh(t"{IS_RUNNING:raw}\n[ ! -e {_HOME:raw} ] && [ -f {self.to} ] && ! etcd_lives")
 
     def act(self) -> str:
         return (

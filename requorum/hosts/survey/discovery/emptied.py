@@ -1,9 +1,9 @@
 """Decide whether unknown settings have to be asked for. Those of an emptied host do not. Changes nothing."""
 
-import shlex
 from collections.abc import Collection, Sequence
 from dataclasses import replace
 
+from requorum.common.shell import sh
 from requorum.etcd.config.compose.project import Project
 from requorum.etcd.config.model import EtcdConfig
 from requorum.etcd.config.observation import DIRECTORY
@@ -30,7 +30,7 @@ class EmptiedError(DiscoveryError):
 
 
 def _has_lasting_etcd(remote: Remote, neighbours: Collection[str]) -> bool:
-    variables = f"etcd_neighbours={shlex.quote(' '.join(neighbours))}"
+    variables = sh(t"etcd_neighbours={' '.join(neighbours)}")
     script = f"#: look for an etcd that keeps running\n{IS_RUNNING}{variables}\netcd_lives 10"
     return remote.run(harmless(script), seconds=15).exit != 1
 

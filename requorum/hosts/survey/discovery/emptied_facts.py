@@ -5,13 +5,12 @@ which is not mounted, is not absent.
 """
 
 import posixpath
-import shlex
 from collections.abc import Collection
 from dataclasses import dataclass
 from pathlib import PurePosixPath
 
 from requorum.common.parsing.backup_names import is_data_copy
-from requorum.common.shell import shell_script
+from requorum.common.shell import sh, shell_script
 from requorum.etcd.storage.backend import read_db
 from requorum.etcd.storage.errors import DataError
 from requorum.hosts.facts.machine.nearby_data import SECONDS
@@ -56,7 +55,7 @@ def search_data(
     """
     known = [path for path in (data_dir, wal_dir) if path]
     roots = [*known, posixpath.dirname(data_dir)] if data_dir else [*likely, "/"]
-    calls = f"find_data {SECONDS} {shlex.join(roots)}\nfind_unmounted\n"
+    calls = sh(t"find_data {SECONDS:raw} {roots:words}\nfind_unmounted\n")
     script = f"#: search for etcd's data\n{shell_script('hosts/survey/discovery/search.sh')}{calls}"
     answers: dict[str, list[str]] = {}
     for line in remote.run(harmless(script), seconds=SECONDS + 20).stdout.splitlines():

@@ -1,12 +1,12 @@
 """Verify a snapshot file, and describe the result as `requorum verify` shows it."""
 
-import shlex
 from collections.abc import Callable, Sequence
 from pathlib import Path
 
 from requorum.audit.integrity.verify import Status
 from requorum.common import invocation
 from requorum.common.problems import Problem
+from requorum.common.shell import sh
 from requorum.common.text import plural
 from requorum.etcd.snapshot import Snapshot
 from requorum.offline.backups.database_file import NO_META
@@ -37,7 +37,7 @@ _HEADLINES = {
 def verify_file(path: Path, identities: Sequence[Path], try_restore: RestoreTest | None) -> tuple[Status, list[Row]]:
     """Return the result for a snapshot file, which may be packed or encrypted, and the rows that describe it."""
     label = str(path)
-    inspect = ("next", invocation.subcommand(f"inspect {shlex.quote(label)}"))
+    inspect = ("next", invocation.subcommand(sh(t"inspect {label}")))
     try:
         with open_inputs([path], identities) as (source, *others):
             if source.unopened:

@@ -1,7 +1,6 @@
 """Provide a salvage with the databases and WALs on the hosts and in the backups. Changes nothing."""
 
 import posixpath
-import shlex
 from collections.abc import Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, suppress
@@ -13,6 +12,7 @@ from requorum.common.consent import LossKind
 from requorum.common.parsing.urls import host_of
 from requorum.common.parsing.utf8 import printable
 from requorum.common.problems import Problem
+from requorum.common.shell import sh
 from requorum.common.threads import map_concurrently
 from requorum.etcd.snapshot import Snapshot
 from requorum.etcd.storage.backend import read_db
@@ -204,7 +204,7 @@ class _HostBases(Bases):
 
     def _summarize_own(self, facts: HostFacts) -> list[Base]:
         snap = facts.conf.snap_dir
-        script = f"ls {shlex.quote(snap)}/ 2>/dev/null | grep -Ex 'db|[0-9a-f]{{16}}[.]snap[.]db' || true"
+        script = sh(t"ls {snap}/ 2>/dev/null | grep -Ex 'db|[0-9a-f]{{16}}[.]snap[.]db' || true")
         try:
             names = self._remotes[facts.name].run(harmless(script), seconds=60).stdout.split()
             return [self._summarize(facts, name) for name in names]

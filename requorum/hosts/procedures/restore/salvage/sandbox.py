@@ -6,12 +6,11 @@ The member's files are not touched, and the copies are removed from the host whe
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from pathlib import Path, PurePosixPath
-from shlex import quote
 from typing import BinaryIO
 
 from requorum.common import progress
 from requorum.common.problems import Problem
-from requorum.common.shell import assign, call, shell_script
+from requorum.common.shell import assign, call, sh, shell_script
 from requorum.common.text import size
 from requorum.etcd.snapshot import Snapshot
 from requorum.etcd.storage.wal.log import Entry
@@ -51,7 +50,7 @@ class HostSandbox(Sandbox):
         try:
             with self._working_directory(base.size if base else 0, log.size) as work:
                 length, errors = self._run_etcd(work, base, wal, log, seconds)
-                script = watch_read("Fetch the replayed database", length, f"cat {quote(str(work / RESULT))}")
+                script = watch_read("Fetch the replayed database", length, sh(t"cat {work / RESULT}"))
                 sha256 = self._remote.fetch(script, to, seconds=STALL_SECONDS, size=length)
                 with to.open("ab") as file:  # the checksum that `snapshot save` would append
                     file.write(bytes.fromhex(sha256))
@@ -66,9 +65,9 @@ class HostSandbox(Sandbox):
         """Yield a path for the copies, if the host has room for them. Remove it and any new parent afterwards."""
         remote, facts, parent = self._remote, self._facts, self._parent
         work = parent / DIRECTORY
-        script = f"""#: measure the free space and memory for a replay
-{cleanup_script(work)}{MEASURE}
-measure {quote(str(parent))} && echo $missing $free $inodes $memory"""
+        script = sh(t"""#: measure the free space and memory for a replay
+{cleanup_script(work):raw}{MEASURE:raw}
+measure {parent} && echo $missing $free $inodes $memory""")
         result = remote.run(harmless(script), seconds=STALL_SECONDS)
         if result.exit != 0:
             raise self._failure(result.stderr)
@@ -118,11 +117,11 @@ def check_capacity(
 
 def cleanup_script(work: PurePosixPath, parents: Sequence[PurePosixPath] = ()) -> str:
     """Return the script that stops the sandbox, and removes the working directory and those `parents` that are empty."""
-    empty = "".join(f"\nrmdir {quote(str(parent))} 2>/dev/null || :" for parent in parents)
-    return f"""#: remove the sandbox of a replay
-{sandbox.STOP}
-scratch=$(readlink -m {quote(str(work))})/sandbox
-clean && rm -rf --one-file-system -- {quote(str(work))} || exit 1{empty}"""
+    empty = "".join(sh(t"\nrmdir {parent} 2>/dev/null || :") for parent in parents)
+    return sh(t"""#: remove the sandbox of a replay
+{sandbox.STOP:raw}
+scratch=$(readlink -m {work})/sandbox
+clean && rm -rf --one-file-system -- {work} || exit 1{empty:raw}""")
 
 
 def replay_script(facts: HostFacts, work: PurePosixPath, base: Snapshot | None, log: SandboxLog, seconds: int) -> str:
@@ -146,7 +145,7 @@ def replay_script(facts: HostFacts, work: PurePosixPath, base: Snapshot | None, 
         WATCH,
         sandbox_restore.define_functions(version),
         shell_script("hosts/procedures/restore/salvage/replay.sh"),
-        f"work=$(readlink -m {quote(str(work))})",
+        sh(t"work=$(readlink -m {work})"),
         # The sandbox runs as the owner of the data directory, or as root if there is none.
         assign(owner=f"{facts.conf.data_dir}/.") + '[ -d "$owner" ] || owner=/',
         f"run_replaying_etcd() {{\n{sandbox.run_to_end(FLAGS)}\n}}",
@@ -164,4 +163,4 @@ def _restore(base: Snapshot, work: PurePosixPath, token: str) -> str:
     identity = f"--name {NAME} --initial-cluster {cluster} --initial-cluster-token {token}"
     identity += f" --initial-advertise-peer-urls {PEERS[NAME]}"
     restore = sandbox_restore.restore(path, identity=identity, title="Restore the base in a sandbox", size=base.size)
-    return f'{restore}\nrm "$scratch/log" {quote(path)} || return 1'
+    return sh(t'{restore:raw}\nrm "$scratch/log" {path} || return 1')
