@@ -20,8 +20,7 @@ def fenced_without_data(roles: Roles) -> set[str]:
         facts = roles.reached[name]
         is_empty = not (facts.has_data or facts.db_only_revision or facts.machine.nearby_data or facts.moved_aside)
         has_peers = len(dict(facts.conf.initial_cluster)) > 1
-        is_approved = not roles.approved_steps or f"test_try_fence[{name}]" in roles.approved_steps
-        if facts.unit.runtime.data_fence and is_empty and has_peers and is_approved:
+        if facts.unit.runtime.data_fence and is_empty and has_peers:
             hosts.add(name)
     return hosts
 

@@ -453,6 +453,8 @@ class PlannedStep:
     stage: str
     section: str
     """The step's docstring."""
+    by_hand: tuple[str, ...] = ()
+    """The commands with which an operator would do the step without Requorum."""
 
 
 @dataclass(frozen=True)

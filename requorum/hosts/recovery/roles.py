@@ -25,11 +25,6 @@ from requorum.run.diagnosis import BumpPlan
 from requorum.run.roles import CONTROL_NODE, LocalRole
 from requorum.run.verdict import Verdict
 
-_LATE_BUMP = "test_bump_revision"
-"""The step that bumps after the forced start. A plan that was approved with it keeps that order."""
-_EARLY_BACKUP = "test_back_up_configuration"
-"""The same for the step that backs up a joiner's configuration before the forced start."""
-
 
 class Role(StrEnum):
     """The hosts on which a step runs. A role's string value is accepted wherever the role is.
@@ -203,8 +198,6 @@ class Roles:
     """The reachable etcd hosts and client-only hosts."""
     orders: Sequence[CertificateOrder]
     """The certificates that have to be issued."""
-    approved_steps: Collection[str] = ()
-    """See `Run.approved_steps`."""
     without_member: Collection[str] = ()
     """The hosts that respond over SSH, but on which no member could be identified. They are emptied or declared lost."""
     emptied_joiners: Collection[str] = ()
@@ -257,11 +250,7 @@ class Roles:
             Role.UNVERIFIED_SURVIVOR: self._unverified_survivor(),
             Role.BUMPED: bumped,
             Role.FORCED_ON_COPY: {
-                name
-                for name in bumped
-                if self._is_quorum_lost
-                and _can_force_on_copy(reached[name], bump)
-                and f"{_LATE_BUMP}[{name}]" not in self.approved_steps
+                name for name in bumped if self._is_quorum_lost and _can_force_on_copy(reached[name], bump)
             },
             Role.RESTARTED_LAST: self._restarted_last(final) - bumped,
             Role.AFFECTED: affected,
@@ -324,8 +313,7 @@ class Roles:
         for name, facts in self.reached.items():
             # A pod's fence moves its manifest, and the kubelet then deletes its log.
             is_edited = name in repaired or facts.move or facts.advisor.is_run_by_kubelet
-            is_approved_early = f"{_EARLY_BACKUP}[{name}]" in self.approved_steps
-            if is_dataless(self.diagnosis, facts) and not (is_edited or is_approved_early or facts.ca.has_key):
+            if is_dataless(self.diagnosis, facts) and not (is_edited or facts.ca.has_key):
                 hosts.add(name)
         return hosts
 

@@ -392,7 +392,7 @@ class Run(BaseRun):
         is_current = roles is not None and roles.without_member == without_member
         if not (roles and is_current) or basis != (roles.inventory, roles.diagnosis, roles.reached, roles.all_reached):
             emptied = find_emptied_joiners(self.inventory, self.survey)
-            roles = Roles(*basis, self.orders(), self.approved_steps, without_member, emptied)
+            roles = Roles(*basis, self.orders(), without_member, emptied)
             self._roles[outage] = roles
         return roles.hosts(role)
 
