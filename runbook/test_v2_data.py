@@ -17,8 +17,6 @@ from requorum.api import (
 )
 from requorum.internal import Roles, V2Store, role
 
-LATER_STEP = "test_finish_v2_backup"
-
 
 @role
 def forced_v2_survivor(roles: Roles) -> set[str]:
@@ -33,7 +31,7 @@ def test_back_up_v2(host: Host, cluster: Cluster, v2: V2Store) -> None:
     After lost quorum, this step only lists and compares the keys. Step 44.7 makes the backup once etcd accepts writes.
     """
     note_each(v2.notes())
-    is_deferred = v2.is_deferred_to(LATER_STEP)
+    is_deferred = v2.is_quorum_lost
     with action(
         "list the v2 keys of the member, and of its copy in a sandbox etcd"
         if is_deferred
@@ -56,7 +54,7 @@ def test_back_up_v2(host: Host, cluster: Cluster, v2: V2Store) -> None:
 @step(44.7, "Finish the v2 backup", on=forced_v2_survivor, when=FROM_SURVIVOR)
 def test_finish_v2_backup(host: Host, v2: V2Store) -> None:
     """The backup is made from the verified copy of step 24, so clients need not wait for it."""
-    deferred = v2.deferred_backup(LATER_STEP)
+    deferred = v2.deferred_backup()
     with action(
         "back up the copied v2 store, list its keys in a sandbox etcd, and fetch them",
     ) as executor:

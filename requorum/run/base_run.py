@@ -85,8 +85,6 @@ class BaseRun(ABC):
     """The SHA-256 of the file given with `--plan-file`."""
     approved_survivor: str = ""
     """That plan's survivor."""
-    approved_steps: frozenset[str] = frozenset()
-    """The IDs of the steps that make a change in that plan."""
     approved_changes: frozenset[str] = frozenset()
     """The lines that describe those changes."""
     is_bump_approved: bool | None = None

@@ -88,7 +88,6 @@ class Approval:
         if self._approved:
             run.approved_plan = self._approved.sha256
             run.approved_survivor = self._approved.plan.basis.survivor
-            run.approved_steps = frozenset(change.step for change in self._approved.plan.changes)
             run.approved_changes = frozenset(line for planned in self._approved.plan.changes for line in planned.change)
             run.is_bump_approved = any(planned.is_bump for planned in self._approved.plan.changes)
 

@@ -38,7 +38,6 @@ _WRITING = "writing-but-not-responding"
 _FAULTY_PEER = "faulty peer certificate"
 _ONLY_RESTARTS = "only restarts"
 """The key in the marker's details that says that the repair issues nothing."""
-_EARLY_STEPS = ("test_replace_certificates", "test_issue_certificates")
 
 
 class CertificateRepair(Repair):
@@ -293,12 +292,7 @@ class CertificateRepair(Repair):
     def issued_late(cls, roles: Roles) -> set[str]:
         """Return the hosts outside the cluster that get certificates. They can wait until the cluster accepts writes."""
         hosts = {*hosts_with_faults(roles.diagnosis, roles.reached), *roles.hosts(Role.NEEDS_CERTIFICATES)}
-        late = set()
-        for name in hosts.intersection(roles.diagnosis.others):
-            # A plan that an earlier release has made keeps its order.
-            if not any(f"{step}[{name}]" in roles.approved_steps for step in _EARLY_STEPS):
-                late.add(name)
-        return late
+        return hosts.intersection(roles.diagnosis.others)
 
     def _check_renewal(self, diagnosis: HostDiagnosis) -> Iterator[Problem]:
         """Yield why a requested renewal must not begin."""

@@ -253,12 +253,9 @@ def test_a_lock_that_cannot_be_taken_refuses_only_where_there_is_data(examine, m
     assert run.has_all_locks is not is_needed
 
 
-def test_a_host_without_data_is_backed_up_late_unless_an_approved_plan_says_otherwise(examine):
+def test_a_host_without_data_is_backed_up_late(examine):
     hosts = leaderless(0), having(emptied(1)), replace(having(emptied(2)), db_only_revision=2)
     assert examine(*hosts).hosts(Role.PREPARED_LATE) == names(1)
-    approved = examine(*hosts).with_request(Request(UNDECIDED))
-    approved.approved_steps, approved._roles = frozenset({f"test_back_up_configuration[{name(1)}]"}), {}
-    assert approved.hosts(Role.PREPARED_LATE) == ()
 
 
 @pytest.mark.parametrize("listeners", [(), (Listener(2380, 7, "etcd-v3.5"),)], ids=["unknown", "another etcd"])

@@ -375,10 +375,3 @@ def test_copy_from_before_the_point_of_no_return_is_made_again(tmp_path: Path) -
     assert run.hosts(Role.FORCED_ON_COPY) == names(0)
     assert check_host(survivor, run.inventory.backup.directory, survivor=name(0)) == []
     assert [type(one).__name__ for one in operations.bump.discard_unused(survivor)] == ["DiscardRestored"]
-
-
-@pytest.mark.parametrize(("step", "on_copy"), [("test_bump_revision", ()), ("test_force_and_bump_copy", names(0))])
-def test_an_approved_plan_decides_when_the_bump_is_made(tmp_path: Path, step: str, on_copy: tuple[str, ...]) -> None:
-    run = decided(tmp_path, inventory(), current(stopped(0)), emptied(1), emptied(2))
-    run = replace(run, approved_steps=frozenset({f"{step}[{name(0)}]"}))
-    assert (run.hosts(Role.BUMPED), run.hosts(Role.FORCED_ON_COPY)) == (names(0), on_copy)

@@ -65,10 +65,6 @@ def test_only_the_survivor_gets_certificates_before_the_forced_start() -> None:
     run = run_for(leaderless(0), emptied(1), emptied(2), faulty=faulty)
     assert [run.hosts(role) for role in roles] == [names(0), (), names(1, 2)]
 
-    planned_earlier = run_for(leaderless(0), emptied(1), emptied(2), faulty=faulty)
-    planned_earlier.approved_steps = {f"test_replace_certificates[{name(1)}]", f"test_issue_certificates[{name(2)}]"}
-    assert [planned_earlier.hosts(role) for role in roles] == [names(0, 1), names(2), ()]
-
 
 @pytest.mark.parametrize("states", [(leaderless, emptied, emptied), (healthy, healthy, emptied)])
 def test_a_failure_to_certify_a_joiner_leaves_only_that_host_out(states) -> None:
