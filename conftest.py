@@ -3,19 +3,15 @@
 The fixture has to be here. Anywhere else, testinfra's own `host` takes precedence, and that is the control node.
 """
 
-from typing import TYPE_CHECKING
-
 import pytest
 
 from requorum.common.imports import quick_imports
 lazy from requorum.plugin.cluster import cluster_of
 lazy from requorum.plugin.state import current_run
+lazy from requorum.remote.testinfra import TestinfraHost
 
 with quick_imports():
     import requorum.plugin.hooks  # noqa: F401
-
-if TYPE_CHECKING:
-    from requorum.remote.testinfra import TestinfraHost
 
 pytest_plugins = ("requorum.plugin.hooks",)
 

@@ -5,8 +5,6 @@ import json
 import os
 import sys
 from pathlib import Path
-from pkgutil import resolve_name
-from typing import TYPE_CHECKING
 
 from requorum.cli import fleet
 from requorum.cli.cluster import FAILED, REFUSED, count_of, destination_argument, warn
@@ -17,6 +15,8 @@ from requorum.common.parsing.location import S3Url
 lazy from requorum.audit.journal.file import JournalError
 lazy from requorum.audit.progress_display import ProgressDisplay
 lazy from requorum.common.text import plural, size
+lazy from requorum.hosts.procedures.backup.procedure import HostJob
+lazy from requorum.inventory import Inventory
 lazy from requorum.offline.backups.catalog import backups_location
 lazy from requorum.offline.backups.encryption import IdentityError, parse_recipients
 lazy from requorum.offline.backups.retention import Retention
@@ -24,11 +24,8 @@ lazy from requorum.plugin import signals
 lazy from requorum.plugin.output.layout import LABEL_WIDTH, labelled
 lazy from requorum.remote import LocalDiskFullError
 lazy from requorum.remote.control_lock import LockedError
-lazy from requorum.run.backup.procedure import NoBackupError, take_backup
-
-if TYPE_CHECKING:
-    from requorum.inventory import Inventory
-    from requorum.run.backup.procedure import Outcome
+lazy from requorum.run.backup.procedure import NoBackupError, Outcome, take_backup
+lazy from requorum.statefulset.backup import StatefulSetJob
 
 SUMMARY = "take and verify a backup of a working cluster"
 USAGE = "%(prog)s -i FILE|DIR ... [--to DIR] [--keep N] [options]"
@@ -47,10 +44,6 @@ examples:
   requorum backup -i prod.yaml --to /srv/etcd-backups --keep 14 --keep-monthly 6
   requorum backup -i prod.yaml --to s3://backups/etcd --encrypt-to age1...
 """
-_JOBS = {
-    "hosts": "requorum.hosts.procedures.backup.procedure:HostJob",
-    "statefulset": "requorum.statefulset.backup:StatefulSetJob",
-}
 _NO_BACKUP = "No backup was made, and none was removed."
 _CHOOSE_ENCRYPTION = """\
 Add this line below `backup:` in {path}, with the public key that `age-keygen -o key.txt` prints:
@@ -99,7 +92,7 @@ def run(args: argparse.Namespace) -> int:
         run=_run_one,
         success="saved",
         unchanged=_NO_BACKUP,
-        kinds=_JOBS,
+        kinds=("hosts", "statefulset"),
         instead="k3s and RKE2 take their own, with `etcd-snapshot save`.",
         columns=("keys", "size", "removed"),
         figures=_figures,
@@ -138,7 +131,7 @@ def _back_up(inventory: Inventory, args: argparse.Namespace, document: Document)
     try:
         recipients = parse_recipients([*args.encrypt_to, *inventory.backup.encrypt_to])
         with ProgressDisplay(sys.stdout).running():
-            job = resolve_name(_JOBS[inventory.kind])
+            job = HostJob if inventory.kind == "hosts" else StatefulSetJob
             outcome = take_backup(inventory, location, keep, recipients, job, Path(args.accept_loss_of).name)
     except IdentityError as error:
         return _give_up(document, USAGE_ERROR, [f"The backup cannot be encrypted: {error}."], [error.advice])

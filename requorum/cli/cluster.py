@@ -3,21 +3,17 @@
 import argparse
 import sys
 from collections.abc import Callable, Collection
-from typing import TYPE_CHECKING
 
 from requorum.cli.parser import path_argument
 from requorum.common import invocation
 from requorum.common.parsing.location import Location, describe_mistaken_remote, is_url, parse_location
 from requorum.common.request import Request
 lazy from requorum.common.text import visible
-lazy from requorum.inventory import InventoryError, find_misplaced, load
+lazy from requorum.inventory import Inventory, InventoryError, find_misplaced, load
 lazy from requorum.plugin.output.layout import labelled, sentence
 lazy from requorum.remote import credentials
 lazy from requorum.remote.etcd_login import collect_passwords
 lazy from requorum.remote.prepare import prepare_logins
-
-if TYPE_CHECKING:
-    from requorum.inventory import Inventory
 
 FAILED, REFUSED = 1, 6
 

@@ -5,7 +5,6 @@ import os
 import sys
 from contextlib import ExitStack
 from itertools import chain
-from typing import TYPE_CHECKING
 
 from requorum.audit.stdout import discard, write_bytes
 from requorum.cli.json_output import Document, add_option
@@ -13,12 +12,9 @@ from requorum.cli.parser import TROUBLE, Parser, identities_of, path_argument
 from requorum.cli.reading import PATH_HELP, report_doubts, run_guarded, showing_progress
 from requorum.common.parsing.utf8 import escape
 lazy from requorum.common.text import plural
-lazy from requorum.offline.salvage.reading.difference import KINDS, describe, find_differences
+lazy from requorum.offline.salvage.reading.difference import KINDS, Group, describe, find_differences
 lazy from requorum.offline.salvage.reading.pairing import Side
 lazy from requorum.offline.salvage.reading.source import open_source
-
-if TYPE_CHECKING:
-    from requorum.offline.salvage.reading.difference import Group
 
 SUMMARY = "list the keys that differ between two snapshots"
 USAGE = "%(prog)s OLD NEW [--prefix PREFIX] [--all] [options]"

@@ -11,7 +11,6 @@ from collections.abc import Collection
 from contextlib import suppress
 from dataclasses import replace
 from itertools import chain
-from typing import TYPE_CHECKING
 
 from requorum.audit.stdout import show
 from requorum.cli import json_output
@@ -20,11 +19,8 @@ from requorum.common import bundle
 from requorum.common.parsing.utf8 import printable
 lazy from requorum.cli.log_input import LogError, read_blocks
 lazy from requorum.offline.logs import wording
-lazy from requorum.offline.logs.scan import scan
+lazy from requorum.offline.logs.scan import Finding, scan
 lazy from requorum.offline.logs.situations import PLAN, SITUATIONS
-
-if TYPE_CHECKING:
-    from requorum.offline.logs.scan import Finding
 
 PAGE = bundle.ROOT / "docs/reference/problems.md"
 

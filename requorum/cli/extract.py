@@ -5,7 +5,6 @@ import os
 import shutil
 import sys
 from pathlib import Path
-from typing import TYPE_CHECKING
 lazy import tarfile
 
 from requorum.cli.cluster import FAILED, warn
@@ -16,13 +15,10 @@ from requorum.common.parsing.identity import parse_identity_paths
 from requorum.common.parsing.location import parse_location
 lazy from requorum.hosts.procedures.restore.configuration import write_for_host
 lazy from requorum.offline.backups.catalog import open_folder
-lazy from requorum.offline.backups.format import SavedFile, config_archive
+lazy from requorum.offline.backups.format import Backup, SavedFile, config_archive
 lazy from requorum.offline.backups.plain_copy import copy_from_backup, load_backup, reading
 lazy from requorum.offline.backups.snapshot_file import SnapshotError
 lazy from requorum.remote import LocalDiskFullError, temp_directory
-
-if TYPE_CHECKING:
-    from requorum.offline.backups.format import Backup
 
 SUMMARY = "read a file or a host's configuration from a backup"
 USAGE = "%(prog)s BACKUP (--file NAME | --config HOST) [--identity FILE]"

@@ -10,7 +10,7 @@ from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, cast
+from typing import cast
 
 lazy import pytest
 
@@ -20,7 +20,7 @@ from requorum.cli.json_output import Document
 from requorum.cli.parser import USAGE_ERROR, Parser, metrics_file, path_argument
 lazy from requorum.audit.integrity.seal import REPORT
 lazy from requorum.cli import metrics
-lazy from requorum.inventory import InventoryError, find_misplaced
+lazy from requorum.inventory import Inventory, InventoryError, find_misplaced
 lazy from requorum.plugin import signals
 lazy from requorum.plugin.fleet.entries import Entry, Findings, read_entries
 lazy from requorum.plugin.fleet.leader import Leader, hand_back, worst_of
@@ -30,9 +30,6 @@ lazy from requorum.remote import credentials
 lazy from requorum.remote.credentials import CredentialsError
 lazy from requorum.remote.prepare import prepare_logins
 lazy from requorum.run.copies import encrypt_leftovers
-
-if TYPE_CHECKING:
-    from requorum.inventory import Inventory
 
 FORKS = 4
 """Fewer than for checks, because each job holds a whole snapshot on this machine."""
@@ -80,10 +77,10 @@ def run(args: argparse.Namespace, task: Task) -> int:
     try:
         code = _run_several(args, task, entries) if is_fleet(args) else _run_one(args, task, entries)
     finally:
-        if args.prometheus and not metrics.publish(
-            args.prometheus, entries, args.inventory, metrics.SAMPLERS[task.noun]
-        ):
-            code = code or FAILED
+        if args.prometheus:
+            sampler = metrics.SAMPLERS[task.noun]
+            if not metrics.publish(args.prometheus, entries, args.inventory, sampler):
+                code = code or FAILED
     return code
 
 

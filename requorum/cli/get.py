@@ -5,7 +5,6 @@ import os
 import sys
 from collections.abc import Collection, Sequence
 from contextlib import ExitStack
-from typing import TYPE_CHECKING
 
 from requorum.cli.cluster import FAILED, warn
 from requorum.cli.parser import USAGE_ERROR, Parser, identities_of, path_argument
@@ -18,9 +17,7 @@ lazy from requorum.etcd.storage.mvcc import KeyRange
 lazy from requorum.offline.salvage.reading.past import Past
 lazy from requorum.offline.salvage.reading.selection import Selection
 lazy from requorum.offline.salvage.reading.source import open_source
-
-if TYPE_CHECKING:
-    from requorum.offline.salvage.reading.wal_changes import WalChanges
+lazy from requorum.offline.salvage.reading.wal_changes import WalChanges
 
 SUMMARY = "print keys from a data directory or a snapshot"
 USAGE = "%(prog)s PATH KEY [RANGE_END] [--prefix] [--rev N] [options]"

@@ -5,7 +5,6 @@ import os
 import sys
 from dataclasses import replace
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from requorum.audit.stdout import show
 from requorum.cli.cluster import FAILED, REFUSED, count_of, load_cluster, warn
@@ -16,6 +15,7 @@ from requorum.common import invocation
 from requorum.common.parsing.location import is_url, parse_location
 lazy from requorum.audit.progress_display import ProgressDisplay
 lazy from requorum.hosts.procedures.restore.salvage.history import read_history
+lazy from requorum.inventory import Inventory
 lazy from requorum.inventory.statefulset import StatefulSetInventory
 lazy from requorum.offline.backups.snapshot_file import SnapshotError
 lazy from requorum.offline.salvage.advice import RECOVERY, find_unused_output
@@ -24,12 +24,8 @@ lazy from requorum.offline.salvage.inputs import describe_unopened, open_inputs
 lazy from requorum.plugin import signals
 lazy from requorum.plugin.output.history import describe_history, history_fields
 lazy from requorum.remote import RemoteError
-lazy from requorum.run.history import read_local_history
+lazy from requorum.run.history import History, read_local_history
 lazy from requorum.statefulset import history
-
-if TYPE_CHECKING:
-    from requorum.inventory import Inventory
-    from requorum.run.history import History
 
 SUMMARY = "find the revision before a deletion; changes nothing"
 USAGE = "%(prog)s (-i FILE | PATH...) [--prefix PREFIX] [options]"

@@ -3,7 +3,6 @@
 import sys
 from collections.abc import Callable
 from contextlib import AbstractContextManager, nullcontext
-from typing import TYPE_CHECKING
 
 from requorum.cli.cluster import warn
 from requorum.cli.json_output import Document
@@ -11,13 +10,11 @@ from requorum.cli.salvage import refuse
 from requorum.common.parsing.utf8 import escape
 lazy from requorum.audit.progress_display import ProgressDisplay
 lazy from requorum.etcd.storage.errors import DataError
+lazy from requorum.etcd.storage.mvcc import KeyRange
 lazy from requorum.offline.backups.snapshot_file import SnapshotError
+lazy from requorum.offline.salvage.reading.source import Source
 lazy from requorum.plugin import signals
 lazy from requorum.remote import LocalDiskFullError
-
-if TYPE_CHECKING:
-    from requorum.etcd.storage.mvcc import KeyRange
-    from requorum.offline.salvage.reading.source import Source
 
 PATH_HELP = "a data directory, a database, a snapshot, a backup, or an archive of these"
 

@@ -3,7 +3,8 @@
 import argparse
 import time
 from collections.abc import Callable, Sequence
-from typing import TYPE_CHECKING
+
+lazy import pytest
 
 from requorum.cli.cluster import FAILED, warn
 from requorum.cli.json_output import Document, common_fields
@@ -14,9 +15,6 @@ lazy from requorum.audit.retention import remove_old_checks
 lazy from requorum.cli import metrics
 lazy from requorum.plugin.fleet.entries import ENTRIES, Entry, findings_of
 lazy from requorum.plugin.state import RUN
-
-if TYPE_CHECKING:
-    import pytest
 
 
 class _Observer:

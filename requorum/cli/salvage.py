@@ -10,7 +10,6 @@ from dataclasses import asdict, replace
 from datetime import UTC, datetime
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from requorum.audit.stdout import show
 from requorum.cli.cluster import FAILED, REFUSED, load_cluster, warn
@@ -22,6 +21,7 @@ from requorum.common.host_names import expand_host
 from requorum.common.parsing.utf8 import printable
 from requorum.common.request import identity_arguments
 lazy from requorum.audit.progress_display import ProgressDisplay
+lazy from requorum.common.problems import Problem
 lazy from requorum.common.text import plural, visible
 lazy from requorum.etcd.bump import OLD_TOKENS, Bump, choose_amount, restore_flags
 lazy from requorum.etcd.snapshot import RESCUE
@@ -29,21 +29,16 @@ lazy from requorum.etcd.versions import release_of
 lazy from requorum.hosts.launchers.facts.offline import DISTRIBUTIONS_GUIDE
 lazy from requorum.k3s.copies import fetch_inputs
 lazy from requorum.offline.backups.snapshot_file import SnapshotError
-lazy from requorum.offline.salvage.advice import PathAdvice
+lazy from requorum.offline.salvage.advice import Advice, PathAdvice
 lazy from requorum.offline.salvage.choice import choose_history
 lazy from requorum.offline.salvage.inputs import describe_unopened, open_inputs
 lazy from requorum.offline.salvage.last_resort import list_uncertain, summarize
 lazy from requorum.offline.salvage.local_etcd import find_etcd
 lazy from requorum.offline.salvage.output import OutputError, check_output, listing_beside, write_output
-lazy from requorum.offline.salvage.rebuild import describe_inputs, open_sources, rebuild
+lazy from requorum.offline.salvage.rebuild import Rebuilt, describe_inputs, open_sources, rebuild
 lazy from requorum.plugin import signals
 lazy from requorum.plugin.output.layout import labelled
 lazy from requorum.remote import RemoteError, temp_directory
-
-if TYPE_CHECKING:
-    from requorum.common.problems import Problem
-    from requorum.offline.salvage.advice import Advice
-    from requorum.offline.salvage.rebuild import Rebuilt
 
 SUMMARY = "make a snapshot from copies of etcd's files"
 USAGE = "%(prog)s (PATH... | -i INVENTORY) -o FILE [options]"

@@ -10,7 +10,7 @@ from collections.abc import Sequence
 from contextlib import suppress
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, cast
+from typing import cast
 
 from requorum.audit.stdout import show
 from requorum.cli import fleet
@@ -28,16 +28,13 @@ lazy from requorum.audit.report.account import describe_restore_test
 lazy from requorum.audit.report.conclusion import RESTORE_TEST_HEADLINES
 lazy from requorum.common.text import visible
 lazy from requorum.common.times import age
-lazy from requorum.hosts.procedures.backup.restore_test import run_restore_test
+lazy from requorum.hosts.procedures.backup.restore_test import RestoreTestResult, run_restore_test
 lazy from requorum.hosts.procedures.backup.verification import try_restore, verify_backup
+lazy from requorum.inventory import Inventory
 lazy from requorum.offline.backups.encryption import IdentityError, load_identities
 lazy from requorum.offline.salvage.inspection.verification import verify_file
 lazy from requorum.plugin import signals
 lazy from requorum.plugin.output.layout import labelled
-
-if TYPE_CHECKING:
-    from requorum.hosts.procedures.backup.restore_test import RestoreTestResult
-    from requorum.inventory import Inventory
 
 SUMMARY = "check that a run, a backup or a snapshot is intact"
 USAGE = "%(prog)s PATH [-i FILE] [options]\n       %(prog)s -i FILE|DIR [options]"

@@ -3,7 +3,6 @@
 from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from requorum.audit.journal.records import Mode, StoreMeasured
 from requorum.audit.plan_file import Basis
@@ -36,9 +35,7 @@ from requorum.run.description import Descriptions
 from requorum.run.diagnosis import Diagnosis
 from requorum.run.performance.procedure import describe_defragmentation
 lazy from requorum.hosts.survey.cluster_status import cluster_status
-
-if TYPE_CHECKING:
-    from requorum.run.cluster_status import ClusterStatus
+lazy from requorum.run.cluster_status import ClusterStatus
 
 
 class HostCluster(ManagedCluster[Run]):

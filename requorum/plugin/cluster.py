@@ -5,7 +5,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from pkgutil import resolve_name
-from typing import TYPE_CHECKING, Any, ClassVar, Generic
+from typing import Any, ClassVar, Generic
 
 import pytest
 
@@ -22,9 +22,7 @@ from requorum.remote.errors import AdvisedError
 from requorum.run.base_run import BaseRun
 from requorum.run.description import Descriptions, SomeRun_co
 from requorum.run.diagnosis import Diagnosis
-
-if TYPE_CHECKING:
-    from requorum.run.cluster_status import ClusterStatus
+lazy from requorum.run.cluster_status import ClusterStatus
 
 
 @dataclass(frozen=True)

@@ -5,9 +5,10 @@ import pickle
 import time
 from contextlib import nullcontext, suppress
 from dataclasses import replace
-from typing import TYPE_CHECKING, NoReturn, cast
+from typing import NoReturn, cast
 
 import pytest
+lazy from xdist.workermanage import WorkerController
 
 from requorum.audit.journal.file import JOURNAL_REMEDY, JournalError
 from requorum.audit.journal.records import Mode, StepOutcome
@@ -64,9 +65,6 @@ from requorum.run.copies import encrypt_leftovers, settle_copies
 from requorum.run.description import Description
 from requorum.run.diagnosis import SETTLE_SECONDS, Diagnosis
 from requorum.run.lock import take_lock
-
-if TYPE_CHECKING:
-    from xdist.workermanage import WorkerController
 
 WORKER_INPUT_KEY, CACHES_KEY = "requorum_run", "requorum_wal"
 """The keys under which xdist passes the run and the fetched WAL segments to a worker."""

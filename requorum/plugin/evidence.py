@@ -1,7 +1,4 @@
-"""Finish a run's directory: write the reports, then seal it. No failure here changes the run's exit code.
-
-The renderers are imported late, to keep the start fast.
-"""
+"""Finish a run's directory: write the reports, then seal it. No failure here changes the run's exit code."""
 
 import fcntl
 import importlib
@@ -34,7 +31,7 @@ lazy from requorum.audit.report.html import compile_templates
 lazy from requorum.audit.report.render import RenderError, StillRunningError, read_report, render_missing, write_all
 
 RENDERERS = ("requorum.audit.report.render", "requorum.audit.report.allure_page")
-"""The modules that are imported late."""
+"""The slowest of the lazy imports, which a run loads ahead of their use."""
 
 
 @contextmanager

@@ -1,6 +1,6 @@
 """Requorum's command-line options, and the pytest options that it refuses.
 
-The procedures are imported only where an option needs them, so that a mistake is reported at once.
+This module imports no procedure, so that a mistake is reported at once.
 """
 
 import os

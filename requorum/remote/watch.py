@@ -15,13 +15,10 @@ It must leave no process behind: that would inherit a copy of the error stream, 
 import re
 from collections.abc import Iterable
 from dataclasses import dataclass
-from typing import TYPE_CHECKING
 
 from requorum.common import progress
 from requorum.common.shell import sh, shell_script
-
-if TYPE_CHECKING:
-    from requorum.remote.channel import Sink
+lazy from requorum.remote.channel import Sink
 
 STALL_SECONDS = 120
 """A deadline for a watched transfer or hash, which has no silent phase."""

@@ -9,19 +9,16 @@ from concurrent.futures import wait
 from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from requorum.audit.journal.file import MAX_BYTES, Entry, Journal, VerificationError
 from requorum.audit.journal.records import MemberMeasured, PerformanceMeasured, Planned, Run, RunOutline, VerdictGiven
 from requorum.common.files import is_present
 from requorum.common.threads import start_daemon
 lazy from requorum.audit.report.builder import build_report
+lazy from requorum.audit.report.model import Report
 lazy from requorum.audit.report.overview import key_facts
 lazy from requorum.audit.report.recovery import recovery_of
 lazy from requorum.audit.report.timeline import timeline_of
-
-if TYPE_CHECKING:
-    from requorum.audit.report.model import Report
 
 SECONDS = 1.0
 """How long all earlier journals together may take to read."""

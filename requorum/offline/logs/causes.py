@@ -5,13 +5,9 @@ Invariant: a `LoggedCause` only words a message. A line may be out of date, so n
 
 from collections.abc import Collection, Iterable, Sequence
 from dataclasses import dataclass
-from typing import TYPE_CHECKING
 
 from requorum.common.wording import command, lines
-lazy from requorum.offline.logs.scan import scan
-
-if TYPE_CHECKING:
-    from requorum.offline.logs.scan import Finding
+lazy from requorum.offline.logs.scan import Finding, scan
 
 REMEDIES = {
     "disk-failing": "Look for the disk's errors in the kernel's log, and check that it is mounted for writing.",

@@ -2,7 +2,6 @@
 
 from collections.abc import Sequence
 from itertools import takewhile
-from typing import TYPE_CHECKING
 
 from requorum.common import invocation
 from requorum.common.request import UndeleteRequest, quote_key
@@ -13,9 +12,7 @@ from requorum.etcd.storage.kubernetes_objects import container_of
 from requorum.etcd.storage.undelete_choice import Choice, choose, find_strangers
 from requorum.offline.salvage.advice import RECOVERY, Advice, UndeleteAdvice
 from requorum.plugin.output.layout import LABEL_WIDTH, labelled
-
-if TYPE_CHECKING:
-    from requorum.offline.salvage.reach import Reach
+lazy from requorum.offline.salvage.reach import Reach
 
 _NO_PRESENT = (
     "Deletions in the present cluster are not listed, because no snapshot was found that its WAL continues. "

@@ -6,15 +6,12 @@ import tempfile
 from collections.abc import Generator
 from contextlib import ExitStack, suppress
 from dataclasses import astuple, replace
-from typing import TYPE_CHECKING
 
 import pytest
+lazy from xdist.workermanage import WorkerController
 
 from requorum.audit.progress_display import ProgressDisplay
 from requorum.common import progress
-
-if TYPE_CHECKING:
-    from xdist.workermanage import WorkerController
 
 DISPLAY = pytest.StashKey[ProgressDisplay]()
 _WORKER_INPUT_KEY = "requorum_progress"

@@ -8,18 +8,14 @@ import re
 from collections.abc import Iterator
 from pathlib import Path
 from types import ModuleType
-from typing import TYPE_CHECKING
 
 import pytest
+lazy from _pytest.nodes import Node
 
 from requorum.audit.journal.file import SITE_PREFIX
 from requorum.plugin.site import fixtures
-
-if TYPE_CHECKING:
-    from _pytest.nodes import Node
-
-    from requorum.plugin.site.directories import Site
-    from requorum.plugin.steps.definition import Step
+lazy from requorum.plugin.site.directories import Site
+lazy from requorum.plugin.steps.definition import Step
 
 
 def site_step_id(nodeid: str) -> str:

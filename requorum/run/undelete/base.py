@@ -9,7 +9,7 @@ from abc import abstractmethod
 from collections import defaultdict
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, field, replace
-from typing import TYPE_CHECKING, NamedTuple, TypeVar
+from typing import NamedTuple, TypeVar
 
 from requorum.audit.journal.records import Noted, RepairFound
 from requorum.audit.report.terms import REPAIR
@@ -39,10 +39,8 @@ from requorum.run.undelete.pause import Pause
 from requorum.run.verdict import Verdict
 lazy from requorum.etcd.storage.kubernetes_namespaces import select_namespace
 lazy from requorum.etcd.storage.kubernetes_order import ROOTS, is_plain_data, order_keys
+lazy from requorum.run.undelete.facts import Keys, OldKeys
 lazy from requorum.run.undelete.rules import judge_existing, review_keys
-
-if TYPE_CHECKING:
-    from requorum.run.undelete.facts import Keys, OldKeys
 
 SomeDiagnosis = TypeVar("SomeDiagnosis", bound=Diagnosis)
 

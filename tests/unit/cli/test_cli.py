@@ -258,7 +258,7 @@ def test_an_upload_needs_recipients_or_the_choice_of_none(
     tmp_path: Path, monkeypatch, capsys, cluster: str, section: str, options: list[str], is_taken: bool
 ) -> None:
     monkeypatch.setattr("requorum.cli.backup._back_up", lambda *arguments: 0)
-    monkeypatch.setattr("requorum.remote.prepare.prepare_logins", lambda hosts: None)
+    monkeypatch.setattr("requorum.cli.cluster.prepare_logins", lambda hosts: None)
     (tmp_path / "p.yaml").write_text(f"cluster: p\n{cluster}\nbackup: {section}\n")
     assert cli.main(["backup", "-i", str(tmp_path / "p.yaml"), *options]) == (0 if is_taken else 4)
     lines = [line.strip() for line in capsys.readouterr().err.splitlines()]

@@ -12,10 +12,7 @@ from pkgutil import resolve_name
 
 import pytest
 
-from requorum import internal
 from requorum.common import imports
-from requorum.hosts.runtimes.base import Runtime
-from requorum.hosts.runtimes.registry import RUNTIMES
 from requorum.plugin.deployments import OF_THE_RUN
 
 pytestmark = pytest.mark.bare
@@ -47,7 +44,8 @@ for procedure in Procedures(run).all:
 assert run.acts and run.diagnosis.verdict.value == "lost"
 inspection.record_survey(run)
 confirmation_text(run), run.client_notes(), run.client_manual_tasks()
-names = [value for path in Path("runbook").glob("test_*.py") for value in runpy.run_path(path).values()]
+files = [path for path in Path("runbook").rglob("test_*.py") if path.parts[1] not in ("statefulset", "k3s")]
+names = [value for path in files for value in runpy.run_path(path).values()]
 assert sum(bool(targets(run, getattr(one, ATTRIBUTE))) for one in names if callable(one) and hasattr(one, ATTRIBUTE)) > 20
 print(*sys.modules)
 """
@@ -99,30 +97,22 @@ def test_a_deployment_and_the_plugin_load_no_other_deployment(deployment: str) -
     assert {"requorum.hosts", "requorum.statefulset", "requorum.k3s"} & set(imported) == {f"requorum.{deployment}"}
 
 
-def test_every_import_within_a_function_resolves() -> None:
-    """Such an import would otherwise fail in the middle of a recovery."""
-    sources = (ast.parse(path.read_bytes()) for path in (PROJECT / "requorum").rglob("*.py"))
-    functions = (node for source in sources for node in ast.walk(source) if isinstance(node, ast.FunctionDef))
-    late = [node for function in functions for node in ast.walk(function) if isinstance(node, ast.ImportFrom)]
-    names = {f"{node.module}.{one.name}" for node in late for one in node.names if node.module.startswith("requorum")}
+def test_every_lazy_import_resolves() -> None:
+    """A wrong name would otherwise fail in the middle of a recovery."""
+    names = set()
+    for path in (PROJECT / "conftest.py", *(PROJECT / "requorum").rglob("*.py")):
+        for node in ast.parse(path.read_bytes()).body:
+            # Other packages are left out, because an extra may be missing.
+            if isinstance(node, ast.ImportFrom) and node.is_lazy and node.module.startswith("requorum"):
+                names |= {f"{node.module}.{alias.name}" for alias in node.names}
     assert "requorum.hosts.clients.openshift.fixture.Masters" in names
     for name in names:
         resolve_name(name)
 
 
-def test_every_name_that_is_imported_on_use_resolves() -> None:
-    assert all(getattr(internal, name).__name__ == name for name in internal._SUBJECTS)
-    assert all(Runtime in resolve_name(place).__mro__ for place in RUNTIMES.values())
+def test_the_class_of_every_fixture_resolves() -> None:
     for place in OF_THE_RUN.values():
         assert isinstance(resolve_name(place), type)
-    assert not hasattr(internal, "Missing")
-
-
-def test_steps_get_the_names_that_the_type_checker_sees() -> None:
-    [block] = [node for node in ast.parse(Path(internal.__file__).read_bytes()).body if isinstance(node, ast.If)]
-    typed = {one.asname or one.name: f"{node.module}.{one.name}" for node in block.body for one in node.names}
-    assert typed.keys() == internal._SUBJECTS.keys()
-    assert all(getattr(internal, name) is resolve_name(place) for name, place in typed.items())
 
 
 def test_garbage_collection_is_suspended_only_within_the_block(monkeypatch: pytest.MonkeyPatch) -> None:

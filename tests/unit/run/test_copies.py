@@ -197,8 +197,8 @@ def test_a_scheduled_command_encrypts_what_a_killed_run_has_left(
 ) -> None:
     killed = begin(encrypt_to=recipients)
     copy = fetch(killed)
-    monkeypatch.setattr("requorum.inventory.load", lambda path: killed.inventory)
-    monkeypatch.setattr("requorum.remote.prepare.prepare_logins", lambda hosts: None)
+    monkeypatch.setattr("requorum.cli.cluster.load", lambda path: killed.inventory)
+    monkeypatch.setattr("requorum.cli.cluster.prepare_logins", lambda hosts: None)
     monkeypatch.setattr("requorum.cli.backup._run_one", lambda args, inventory: 0)
     monkeypatch.setattr("requorum.cli.verify._test_one", lambda args, inventory: 0)
     assert cli.main([*words, "-i", "prod.yaml"]) == 0

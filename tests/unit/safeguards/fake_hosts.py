@@ -6,7 +6,6 @@ import re
 import shlex
 import time
 from datetime import UTC, datetime
-from pkgutil import resolve_name
 from types import SimpleNamespace
 from typing import Any
 
@@ -46,7 +45,7 @@ class FakeHosts(FakeCluster):
 
     def read_early_plan(self, run: Run) -> Plan | None:
         for facts in run.reached.values():
-            assert type(runtime_of(facts)) is resolve_name(RUNTIMES[self.runtime]), "the fake shows another runtime"
+            assert type(runtime_of(facts)) is type(RUNTIMES[self.runtime]()), "the fake shows another runtime"
         return Plan(saves_open_files=True) if early_changes.find_sources(run) else None
 
     def read_plan(self, run: Run) -> Plan:

@@ -1,15 +1,20 @@
 """List the kinds of launcher."""
 
-from pkgutil import resolve_name
+from collections.abc import Callable
 
 from requorum.hosts.launchers.facts.observed import Launcher
 from requorum.hosts.launchers.kinds.base import LauncherKind
+lazy from requorum.hosts.launchers.kinds.commands import OperatorsCommands
+lazy from requorum.hosts.launchers.kinds.container import PlainContainer
+lazy from requorum.hosts.launchers.kinds.supervisord import Supervisord
+lazy from requorum.hosts.launchers.kinds.unit import OwnUnit
 
-KINDS = (
-    "requorum.hosts.launchers.kinds.supervisord:Supervisord",
-    "requorum.hosts.launchers.kinds.unit:OwnUnit",
-    "requorum.hosts.launchers.kinds.commands:OperatorsCommands",
-    "requorum.hosts.launchers.kinds.container:PlainContainer",
+# The lambdas keep the imports lazy.
+KINDS: tuple[Callable[[], LauncherKind], ...] = (
+    lambda: Supervisord(),
+    lambda: OwnUnit(),
+    lambda: OperatorsCommands(),
+    lambda: PlainContainer(),
 )
 """Each sees what those before it have recognized. A supervisor goes before the unit, in which it usually runs.
 
@@ -18,7 +23,7 @@ The inventory's commands then replace everything that was detected. A container 
 
 
 def list_kinds() -> list[LauncherKind]:
-    return [resolve_name(place)() for place in KINDS]
+    return [create() for create in KINDS]
 
 
 def kind_of(launcher: Launcher) -> LauncherKind:

@@ -4,14 +4,11 @@ from contextlib import ExitStack
 from dataclasses import replace
 from functools import cached_property
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from requorum.offline.backups.database_file import FileImage
 from requorum.offline.salvage.reading.selection import Selection
+lazy from requorum.offline.salvage.reach import Reach
 lazy from requorum.offline.salvage.rebuild import open_sources
-
-if TYPE_CHECKING:
-    from requorum.offline.salvage.reach import Reach
 
 
 class Past:

@@ -14,7 +14,7 @@ import pytest
 from requorum.common.parsing.location import S3Url
 from requorum.inventory import InventoryError, load
 from requorum.offline.backups.catalog import open_backups, open_folder
-from requorum.offline.backups.stores import s3
+from requorum.offline.backups.stores import s3, s3_client
 from requorum.offline.backups.stores.base import StoreError
 from requorum.offline.backups.stores.s3_client import QUICK, S3Client
 from requorum.run.backup.newest import inspect_newest_backup
@@ -195,6 +195,10 @@ def test_a_download_continues_only_while_it_makes_progress(fake: HTTPServer) -> 
 
 def test_a_missing_extra_names_the_install_command(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setitem(sys.modules, "boto3", None)
+    # An earlier test may have resolved the lazy import, so this declares it again.
+    namespace: dict[str, object] = {}
+    exec("lazy import boto3", namespace)
+    monkeypatch.setitem(vars(s3_client), "boto3", namespace["boto3"])
     [problem], _ = inspect_newest_backup(inventory(to=URL))
     assert "pip install boto3" in problem.remedy
 

@@ -49,7 +49,7 @@ class Toy(LauncherKind):
 
 @pytest.fixture
 def host(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> FakeSystemdHost:
-    monkeypatch.setattr(registry, "KINDS", (f"{__name__}:Toy", *registry.KINDS))
+    monkeypatch.setattr(registry, "KINDS", (Toy, *registry.KINDS))
     host = FakeSystemdHost(tmp_path)
     host.write({DEFINITION: "/opt/kv/run.sh", "/opt/kv/run.sh": "#!/bin/sh\n/opt/kv/etcd --data-dir /data\n"})
     return host

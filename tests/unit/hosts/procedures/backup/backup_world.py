@@ -93,8 +93,8 @@ def world(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> World:
     (tmp_path / "etc/etcd.conf").write_text("ETCD_NAME=x\n")
     settings = BackupSettings(PurePosixPath(tmp_path / "on-host"), allows_plain_upload=True)
     inventory = replace(builders.inventory(), backup=settings)
-    monkeypatch.setattr("requorum.inventory.load", lambda path: inventory)
-    monkeypatch.setattr("requorum.remote.prepare.prepare_logins", lambda hosts: None)
+    monkeypatch.setattr("requorum.cli.cluster.load", lambda path: inventory)
+    monkeypatch.setattr("requorum.cli.cluster.prepare_logins", lambda hosts: None)
     monkeypatch.setattr(operations, "CONFIGURATION", PurePosixPath(tmp_path / "etc"))
     monkeypatch.setattr(Surveyor, "read_host", lambda self, host: world.survey(host))
     monkeypatch.setattr(

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 import yaml
 
-from requorum import inventory
+from requorum.cli import cluster
 from requorum.hosts.launchers.containers.pod_profile import KUBEADM
 from requorum.hosts.procedures.backup import procedure
 from requorum.hosts.procedures.backup.control_plane import NOT_FOUND
@@ -80,9 +80,9 @@ def install(world: World, host: str, provider: str = "aescbc", etcd_port: str = 
 
 
 def add_master(host: str, monkeypatch: pytest.MonkeyPatch) -> None:
-    known = inventory.load("prod.yaml")
+    known = cluster.load("prod.yaml")
     master = PlainHost(host, "192.0.2.9", known.etcd.hosts[0].ssh)
-    monkeypatch.setattr(inventory, "load", lambda path: replace(known, masters=(master,)))
+    monkeypatch.setattr(cluster, "load", lambda path: replace(known, masters=(master,)))
 
 
 def saved(world: World, host: str, *identities: Path) -> dict[str, tuple[int, bytes]]:

@@ -84,7 +84,7 @@ def site(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Site:
     site = Site(tmp_path)
     site.describe(HOSTS)
     monkeypatch.setattr(restore_test, "try_restore", site.try_restore)
-    monkeypatch.setattr("requorum.remote.prepare.prepare_logins", lambda hosts: None)
+    monkeypatch.setattr("requorum.cli.cluster.prepare_logins", lambda hosts: None)
     monkeypatch.setattr("requorum.plugin.signals.install_handlers", lambda: None)
     return site
 

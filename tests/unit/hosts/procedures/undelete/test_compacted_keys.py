@@ -6,7 +6,7 @@ from dataclasses import replace
 import pytest
 
 from requorum.common.request import UndeleteRequest
-from requorum.hosts.procedures.restore.salvage import replayer
+from requorum.hosts.procedures.undelete import host_keys
 from requorum.hosts.procedures.undelete.host_keys import HostKeys
 from requorum.hosts.recovery.run import Run
 from requorum.remote import RemoteError
@@ -45,7 +45,7 @@ def test_compacted_keys_are_read_only_once_their_snapshot_exists(tmp_path, monke
         def close(self):
             pass
 
-    monkeypatch.setattr(replayer, "Replayer", FakeReplayer)
+    monkeypatch.setattr(host_keys, "Replayer", FakeReplayer)
     run = Run("recovery", inventory(), tmp_path, "r1", "eve@desk", 1, ())
     with closing(CompactedKeys(run, UndeleteRequest(prefixes=("a",), revision=3))) as old_keys:
         assert (old_keys.read(name(0)) is None) is needs_wal
