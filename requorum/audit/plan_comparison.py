@@ -1,19 +1,22 @@
 """Compare the approved plan with what a run did, from the run's journal alone."""
 
-import re
 from collections import Counter
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, replace
 
+from requorum.audit import plan_legacy
 from requorum.audit.journal.changes import ChangeLog
 from requorum.audit.journal.records import (
+    PROMOTION,
+    SITE_ACTION,
+    ChangeValues,
     HostSurveyed,
     Planned,
     PlanRecorded,
     Record,
     StepEnded,
 )
-from requorum.audit.plan_file import heading, stable_text
+from requorum.audit.plan_file import as_planned, heading, with_hidden_differences
 
 AS_PLANNED, ALREADY_APPLIED, EARLIER = "done as planned", "already applied", "done earlier"
 NOT_PENDING = "no longer pending"
@@ -26,9 +29,6 @@ DIFFERENT, FAILED, UNKNOWN = "done differently", "failed", "outcome unknown"
 NOT_DONE, NOT_PLANNED = "not done", "not planned"
 
 _RESULTS = {"done": AS_PLANNED, "held": ALREADY_APPLIED, "failed": FAILED, "unknown": UNKNOWN, "skipped": NOT_DONE}
-_PROMOTION = "etcdctl member promote "
-"""This change may have to run on the leader, which a plan cannot know."""
-_SITE_ACTION = "site action: "
 
 
 @dataclass(frozen=True)
@@ -38,6 +38,7 @@ class Row:
     step: str
     host: str
     status: str
+    compared: ChangeValues
     planned: str = ""
     done: str = ""
 
@@ -82,7 +83,8 @@ def compare(journal: Iterable[Record]) -> Comparison | None:
         return None
     if plan.result in ("written", "differs"):
         return Comparison(plan, ())
-    rows = [Row(step, host, NOT_DONE, text) for step, host, text in plan.changes]
+    values = plan.compared or [plan_legacy.values_of(text) for _, _, text in plan.changes]
+    rows = [Row(step, host, NOT_DONE, own, text) for (step, host, text), own in zip(plan.changes, values, strict=False)]
     others = _attempts(records, plan)
     for is_exact in (True, False):
         others = [attempt for attempt in others if not _match(rows, attempt, is_exact=is_exact)]
@@ -99,38 +101,48 @@ def _attempts(records: Sequence[Record], plan: PlanRecorded) -> list[Row]:
     """Return the changes that the run began. The commands inside a site action are part of that action."""
     attempts: list[Row] = []
     site_actions: set[str] = set()
+    has_values = bool(plan.compared) or not plan.changes
     for change in ChangeLog(records).changes:
-        if change.step not in site_actions:
-            status = _RESULTS.get(change.result, UNKNOWN)
-            text = stable_text(change.shown, plan.placeholders)
-            attempts.append(Row(change.step, change.host, status, done=text))
-        if change.shown.startswith(_SITE_ACTION):
+        if change.step in site_actions:
+            continue
+        text, compared = as_planned(change.shown, change.compared if has_values else None, plan.placeholders)
+        attempts.append(Row(change.step, change.host, _RESULTS.get(change.result, UNKNOWN), compared, done=text))
+        if compared.kind == SITE_ACTION:
             site_actions.add(change.step)
     return attempts
 
 
 def _match(rows: list[Row], attempt: Row, *, is_exact: bool) -> bool:
-    """Enter an attempt in the first free row with the same text, or else the same heading. Return whether there is one."""
+    """Enter an attempt in the first free row with the same values, or else a similar one. Return whether there is one."""
     for index, row in enumerate(rows):
         is_early = is_exact and row.step.startswith(FRESH_SNAPSHOT) and attempt.status == AS_PLANNED
-        is_on_host = row.host == attempt.host or row.planned.startswith(_PROMOTION)
+        # A promotion may have to run on the leader, which a plan cannot know.
+        is_on_host = row.host == attempt.host or row.compared.kind == PROMOTION
         is_in_step = row.step == attempt.step or is_early
         if row.done or not is_on_host or not is_in_step:
             continue
-        is_same = (_sorted(row.planned) == _sorted(attempt.done)) if is_exact else (row.heading == attempt.heading)
-        if is_same:
-            status = DIFFERENT if attempt.status == AS_PLANNED and not is_exact else attempt.status
-            rows[index] = replace(row, host=attempt.host, status=status, done=attempt.done)
+        if is_exact and row.compared == attempt.compared:
+            rows[index] = replace(row, host=attempt.host, status=attempt.status, done=attempt.done)
+            return True
+        if not is_exact and _is_similar(row, attempt):
+            rows[index] = replace(
+                row,
+                host=attempt.host,
+                status=DIFFERENT if attempt.status == AS_PLANNED else attempt.status,
+                planned=with_hidden_differences(row.planned, row.compared, attempt.compared),
+                done=with_hidden_differences(attempt.done, attempt.compared, row.compared),
+            )
             return True
     return False
 
 
-def _sorted(text: str) -> str:
-    """Sort the members in initial-cluster. Their order follows their IDs, which etcd assigns when they join."""
-    members = (
-        r"""((?:ETCD_INITIAL_CLUSTER=|-initial-cluster(?:=|[ \t]+)|initial-cluster["']?:[ \t]*)["']?)([^\s"';\\]+)"""
-    )
-    return re.sub(members, lambda match: match[1] + ",".join(sorted(match[2].split(","))), text)
+def _is_similar(row: Row, attempt: Row) -> bool:
+    """Return whether an attempt is the planned change with other values: the same kind, and the same file if it has one."""
+    path = row.compared.values.get("path")
+    if row.compared.kind != attempt.compared.kind or path != attempt.compared.values.get("path"):
+        return False
+    # If the attempt found nothing to do, that says nothing about another member, directory or unit.
+    return path is not None or attempt.status != ALREADY_APPLIED
 
 
 def _mark_earlier(rows: list[Row], plan: PlanRecorded, records: Sequence[Record]) -> None:

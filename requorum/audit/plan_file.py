@@ -2,10 +2,12 @@
 
 import json
 import re
-from collections.abc import Iterable
-from dataclasses import asdict, dataclass, field, replace
+from collections.abc import Iterable, Sequence
+from dataclasses import asdict, dataclass, field
 
+from requorum.audit import plan_legacy
 from requorum.audit.decoding import FieldError, decode
+from requorum.audit.journal.records import ChangeValues
 
 NAME = "plan.json"
 FORMAT, VERSION = "requorum-plan", 1
@@ -14,31 +16,12 @@ MAX_BYTES = 16 * 2**20
 RECOVERY, REPORTS = "<recovery>", "<reports>"
 """The placeholders for the recovery's ID and for the cluster's reports directory."""
 
-_OWN_RECORD = re.compile(rf"^--- .*\n\+\+\+ ((?:/var/lib/requorum|{REPORTS})/.*\.json)(?:\n[-+ @\\].*)*", re.MULTILINE)
-"""The diff of a file in which a recovery describes itself: its operator, its time and the state that it found."""
-
 _QUOTED_LOCAL_PATH = re.compile(r"'((?:backup/|<)[^'\n]*)'")
 """A path on the control node, which is quoted only on a machine where its directory has special characters."""
-
-_WHOLE_MOVE = re.compile(r"^(mv .*)/\* (.*(?<!/log)(?<!/log'))/    \(all but .*\)$")
-"""Up to release 0.6.0, a move aside also took other programs' files. A plan that allows that covers today's move."""
-
-_BUMP = re.compile(r"(--bump-revision|compacted revision by) (?:\d+|<amount>)")
-"""A plan has no key for a revision bump. In a restore, only the text of a change shows it."""
-
-_VOLATILE = tuple(
-    (re.compile(pattern), replacement)
-    for pattern, replacement in (
-        (rf"-\d+\.\d+-(?={RECOVERY})", "-"),  # the Raft term and index in a backup's name
-        (r"(keeps etcd down on this host: ).*", r"\1a recovery."),
-        (r"(append a hard state to \S+/)\S+ at byte \d+: [0-9a-f]+", r"\1<last segment>"),
-        (r"(save the original segment as \S+/)\S+", r"\1<last segment>"),
-        (r"(compare every key) at revision \d+", r"\1"),
-        (_BUMP, r"\1 <amount>"),  # it grows while a cluster that is to be replaced accepts writes
-        (r"(has replaced process) \d+", r"\1 <PID>"),
-        (r"\b\d{4}-?\d\d-?\d\d[T _-]?\d\d:?\d\d:?\d\d(\.\d+)?Z?", "<time>"),
-    )
-)
+_RAFT_POSITION = re.compile(rf"-\d+\.\d+-(?={RECOVERY})")
+"""The term and index in a backup's name."""
+_TIME = re.compile(r"\b20\d\d-?\d\d-?\d\d[T _-]?\d\d:?\d\d:?\d\d(?![\da-f])(\.\d+)?Z?")
+"""A time, such as the name of another run."""
 
 
 class PlanFileError(ValueError):
@@ -78,16 +61,22 @@ class PlannedChange:
     step: str
     host: str
     change: list[str]
-    """The lines of its command or diff, as `stable_text` returns them."""
+    """The lines of its command or diff. They are for readers."""
+    compared: ChangeValues | None = None
+    """None in the plans of releases up to 0.10.0."""
 
     @property
-    def key(self) -> tuple[str, str, str]:
-        """The step, the host and the text. Changes with equal keys are the same."""
-        return self.step, self.host, "\n".join(self.change)
+    def text(self) -> str:
+        return "\n".join(self.change)
 
     @property
-    def is_bump(self) -> bool:
-        return any(map(_BUMP.search, self.change))
+    def values(self) -> ChangeValues:
+        return self.compared or plan_legacy.values_of(self.text)
+
+    @property
+    def key(self) -> tuple[str, str, ChangeValues]:
+        """Changes with equal keys are the same."""
+        return self.step, self.host, self.values
 
 
 @dataclass(frozen=True)
@@ -101,6 +90,10 @@ class Plan:
     """The summary that `--plan` printed. It is for readers, and is not compared."""
     basis: Basis
     changes: list[PlannedChange]
+
+    @property
+    def has_values(self) -> bool:
+        return all(change.compared for change in self.changes)
 
     def as_bytes(self) -> bytes:
         text = json.dumps({"format": FORMAT, "version": VERSION, **asdict(self)}, indent=2, ensure_ascii=False)
@@ -125,30 +118,39 @@ def parse(content: bytes) -> Plan:
         raise PlanFileError(f"is damaged: {error}") from None
 
 
-def in_present_words(plan: Plan) -> Plan:
-    """Return a plan with its changes described as this version describes them."""
-    changes = [replace(planned, change=list(map(_as_move_of_member, planned.change))) for planned in plan.changes]
-    return replace(plan, changes=changes)
-
-
-def _as_move_of_member(shown: str) -> str:
-    return _WHOLE_MOVE.sub(r"\1/member \2/    (only etcd's own files)", shown)
-
-
-def stable_text(shown: str, placeholders: Iterable[tuple[str, str]]) -> str:
-    """Return the description of a change without what differs from run to run.
+def with_placeholders(text: str, placeholders: Iterable[tuple[str, str]]) -> str:
+    """Return a change's description, or one of its values, without the names and paths that depend on the run.
 
     Args:
-        shown: the description in the journal.
         placeholders: the run's names and paths, each with what replaces it, in the order in which to replace them.
     """
-    for text, placeholder in placeholders:
-        shown = shown.replace(text, placeholder)
-    shown = _QUOTED_LOCAL_PATH.sub(r"\1", shown)
-    shown = _OWN_RECORD.sub(r"write \1", _as_move_of_member(shown))
-    for pattern, replacement in _VOLATILE:
-        shown = pattern.sub(replacement, shown)
-    return shown
+    for name, placeholder in placeholders:
+        text = text.replace(name, placeholder)
+    text = _QUOTED_LOCAL_PATH.sub(r"\1", text)
+    text = _RAFT_POSITION.sub("-", text)
+    return _TIME.sub("<time>", text)
+
+
+def as_planned(
+    shown: str, compared: ChangeValues | None, placeholders: Sequence[tuple[str, str]]
+) -> tuple[str, ChangeValues]:
+    """Return the text and the values that a plan has for a change of the journal. Without values, its text stands for them."""
+    if compared is None:
+        text = plan_legacy.stored_text(shown, placeholders)
+        return text, plan_legacy.values_of(text)
+    return with_placeholders(shown, placeholders), compared.map(lambda value: with_placeholders(value, placeholders))
+
+
+def with_hidden_differences(text: str, own: ChangeValues, other: ChangeValues) -> str:
+    """Return a change's description, and a line for each value in which it differs from another but which it does not show."""
+    lines = [text]
+    if own.kind == other.kind:
+        for name in own.values | other.values:
+            value = own.values.get(name, "")
+            is_shown = "\n" in value or (value != "" and value in text)
+            if value != other.values.get(name, "") and not is_shown:
+                lines.append(f"({name}: {value or 'none'})")
+    return "\n".join(lines)
 
 
 def heading(text: str) -> str:

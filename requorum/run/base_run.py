@@ -16,7 +16,15 @@ from typing import IO, Any, TypeVar
 
 from requorum import __version__
 from requorum.audit.journal.file import Journal, utc_now
-from requorum.audit.journal.records import INVENTORY_COPY, Checkpoint, Mode, PlannedStep, ProbeWritten, VerdictGiven
+from requorum.audit.journal.records import (
+    INVENTORY_COPY,
+    ChangeValues,
+    Checkpoint,
+    Mode,
+    PlannedStep,
+    ProbeWritten,
+    VerdictGiven,
+)
 from requorum.audit.journal.records import Run as RunRecord
 from requorum.common.fetched import POINTER, CopyPlaces
 from requorum.common.request import Request
@@ -85,16 +93,21 @@ class BaseRun(ABC):
     """The SHA-256 of the file given with `--plan-file`."""
     approved_survivor: str = ""
     """That plan's survivor."""
-    approved_changes: frozenset[str] = frozenset()
-    """The lines that describe those changes."""
-    is_bump_approved: bool | None = None
-    """Whether that plan bumps the revision; None without a plan."""
+    approved_changes: tuple[ChangeValues, ...] = ()
+    """That plan's changes."""
     request: Request = field(default_factory=Request)
     """What the operator has asked for. Its flags are those that `inventory` has when the run is created."""
     places: CopyPlaces | None = None
     """Where the fetched copies go, once `place_copies` has chosen that."""
     pending_steps: tuple[PlannedStep, ...] = ()
     """The site steps that earlier runs of the recovery have left pending."""
+
+    @property
+    def is_bump_approved(self) -> bool | None:
+        """Whether the approved plan bumps the revision; None without a plan."""
+        if not self.approved_plan:
+            return None
+        return any("bump" in change.values for change in self.approved_changes)
 
     @classmethod
     def create(

@@ -12,8 +12,8 @@ from dataclasses import dataclass
 from itertools import groupby
 from pathlib import Path
 
-from requorum.audit.journal.file import Journal, JournalError
-from requorum.audit.journal.records import ChangeEnded, ChangeIntended, ChangeResult, ProbeWritten
+from requorum.audit.journal.file import SITE_PREFIX, Journal, JournalError
+from requorum.audit.journal.records import ChangeEnded, ChangeIntended, ChangeResult, ChangeValues, ProbeWritten
 from requorum.common.fetched import FETCHED
 from requorum.common.threads import start_daemon
 from requorum.remote import ConnectionLostError, LocalRunner, Remote, RemoteError, Result
@@ -36,6 +36,9 @@ class RunCommand(Change[Shell]):
 
     def describe(self) -> str:
         return recorded_command(self.command)
+
+    def plan_values(self) -> dict[str, object]:
+        return {"command": recorded_command(self.command)}
 
     def do(self, shell: Shell) -> bool:
         result = self.send(shell)
@@ -190,12 +193,16 @@ class Executor:
         if self._is_closed:
             raise RuntimeError(f"a change outside of the step's action: {change.describe()}")
 
-    def _describe(self, change: Change) -> str:
-        """Describe a change, with the run's own files and copies under their short names: it may be read elsewhere."""
-        text = change.describe()
+    def _shorten(self, text: str) -> str:
+        """Give the run's own files and copies their short names, because the journal may be read elsewhere."""
         if self._fetched:
             text = text.replace(f"{self._fetched}/", f"{FETCHED}/")
         return text.replace(f"{self._journal.path.parent}/", "")
+
+    def _values_of(self, change: Change) -> ChangeValues | None:
+        if self._step.startswith(SITE_PREFIX):
+            return None  # A plan compares the action as a whole, and the fields of a site's own change may be secret.
+        return change.compared.map(self._shorten)
 
     def _record_outcome(self, change: Change, result: ChangeResult, detail: str = "") -> None:
         self._journal.add(
@@ -203,11 +210,12 @@ class Executor:
                 self._step,
                 change.host,
                 change.identity,
-                self._describe(change),
+                self._shorten(change.describe()),
                 result,
                 detail,
                 writes=change.writes,
                 removes=change.removes,
+                compared=self._values_of(change),
             )
         )
 
@@ -228,8 +236,10 @@ class Executor:
         if not self._has_controller():
             raise OrphanedError(f"Process {os.getpid()} has lost its controller. It makes no further changes.")
         for change in changes:
+            shown = self._shorten(change.describe())
+            compared = self._values_of(change)
             self._journal.add(
-                ChangeIntended(self._step, change.host, change.identity, self._describe(change), change.longest_seconds)
+                ChangeIntended(self._step, change.host, change.identity, shown, change.longest_seconds, compared)
             )
         self.began = True
 

@@ -119,6 +119,32 @@ def test_a_difference_is_refused_and_shown(project: Project, file: str, old: str
     assert [record.result for record in project.records(PlanRecorded)] == ["differs"]
 
 
+def test_a_reworded_description_is_no_difference(project: Project) -> None:
+    plan = approve(project)
+    edit(project.folder / "runbook/test_1_all.py", 'f"touch /{self.number}"', 'f"create the file {self.number}"')
+    project.run(f"--plan-file={plan}").assert_output(0, "5 changes are as planned", "5 done as planned")
+
+
+def test_a_changed_value_is_refused_even_if_it_reads_the_same(project: Project) -> None:
+    steps = project.folder / "runbook/test_1_all.py"
+    edit(steps, 'f"touch /{self.number}"', '"touch a file"')
+    plan = approve(project)
+    edit(steps, "run_phases(30,", "run_phases(31,")
+    project.run(f"--plan-file={plan}").assert_output(REFUSED, "planned: (number: 30) now: (number: 31)")
+    assert_nothing_began(project)
+
+
+def test_a_plan_without_values_is_compared_by_its_text(project: Project) -> None:
+    plan = approve(project)
+    stored = json.loads(plan.read_text())
+    for change in stored["changes"]:
+        del change["compared"]
+    plan.write_text(json.dumps(stored | {"requorum": "0.1.0"}))
+    project.run(f"--plan-file={plan}").assert_output(0, "5 done as planned")
+    edit(project.folder / "runbook/test_1_all.py", "run_phases(30,", "run_phases(31,")
+    project.run(f"--plan-file={plan}").assert_output(REFUSED, "now: touch /31", "by Requorum 0.1.0", "Make a new plan")
+
+
 def test_a_change_while_the_prompt_waits_is_refused(project: Project) -> None:
     plan = approve(project)
     with (project.folder / "conftest.py").open("a") as conftest:

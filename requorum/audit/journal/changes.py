@@ -3,7 +3,7 @@
 from collections.abc import Iterable
 from dataclasses import dataclass, field
 
-from requorum.audit.journal.records import ChangeEnded, ChangeIntended, ChangeResult, Record
+from requorum.audit.journal.records import ChangeEnded, ChangeIntended, ChangeResult, ChangeValues, Record
 from requorum.audit.journal.titles import Titles
 from requorum.common.text import title_of
 
@@ -43,6 +43,7 @@ class ChangeReport:
     """What the change does, in one line."""
     is_test_write: bool = False
     """It is the write of a test key, which is listed with the changes but does not count as one."""
+    compared: ChangeValues | None = None
 
     @property
     def short_command(self) -> str:
@@ -81,7 +82,7 @@ class ChangeLog:
         running = (begun for begun in self.running if (begun.step, begun.host, begun.change) == key)
         change = next(running, None) if isinstance(record, ChangeEnded) else None
         if change is None:  # an intent, or a simulated change, which has only a result
-            change = ChangeReport(number, *key, record.shown, at)
+            change = ChangeReport(number, *key, record.shown, at, compared=record.compared)
             change.title = self._titles.name_change(record.step, record.host, record.shown) or record.change
             self.changes.append(change)
         if isinstance(record, ChangeIntended):

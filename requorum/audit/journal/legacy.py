@@ -1,7 +1,7 @@
 """Read the facts that a journal stores only as text: most are from the first release, which lacked some typed fields.
 
-Releases up to 0.7.0 store the statement of loss that way. This is the only module that matches message text. The
-texts below are a stored format: do not reword them.
+Releases up to 0.7.0 store the statement of loss that way. Only this module and `plan_legacy` match message text.
+The texts below are a stored format: do not reword them.
 
 A record is upgraded in memory only. The hash chain covers the bytes in the file, so it still verifies.
 """

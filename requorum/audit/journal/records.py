@@ -4,6 +4,7 @@ Kinds and field names are a stored format. Times are UTC in ISO 8601 with a fina
 shows it, such as ``test_fence[etcd-1.example.com]``; it is empty outside of steps.
 """
 
+from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import ClassVar, Literal, get_args
 
@@ -424,6 +425,23 @@ class RunOutline:
         return self.verdict == "lost" or self.is_force_chosen
 
 
+SITE_ACTION, PROMOTION = "SiteAction", "PromoteMember"
+"""Two values of `ChangeValues.kind`."""
+
+
+@dataclass(frozen=True)
+class ChangeValues:
+    """What a plan compares of a change. Releases up to 0.10.0 did not record it."""
+
+    kind: str
+    values: dict[str, str] = field(hash=False)
+    """By name. Empty and false values are left out."""
+
+    def map(self, convert: Callable[[str], str]) -> ChangeValues:
+        """Return a copy in which each value is converted."""
+        return ChangeValues(self.kind, {name: convert(value) for name, value in self.values.items()})
+
+
 @dataclass(frozen=True)
 class PlanRecorded:
     """The run wrote plan.json, or compared the cluster with an approved one. A later record replaces an earlier one."""
@@ -442,6 +460,8 @@ class PlanRecorded:
     earlier: tuple[int, ...] = ()
     """The indices of the `changes` that the journals of earlier runs show as applied."""
     differences: tuple[str, ...] = ()
+    compared: tuple[ChangeValues, ...] = ()
+    """The values of each of the `changes`; empty if the plan has only their text."""
 
 
 @dataclass(frozen=True)
@@ -571,6 +591,7 @@ class ChangeIntended:
     """The change for display: a command or a unified diff."""
     seconds: float = 0
     """How long the change may take."""
+    compared: ChangeValues | None = None
 
 
 @dataclass(frozen=True)
@@ -587,6 +608,7 @@ class ChangeEnded:
     """The path of the file that the change writes, if it is of that kind."""
     removes: str = ""
     """The path of the file that the change removes, if it is of that kind."""
+    compared: ChangeValues | None = None
 
 
 @dataclass(frozen=True)

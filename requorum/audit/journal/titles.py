@@ -1,7 +1,7 @@
 """Say in plain words what a change did. No I/O.
 
-A title is derived from the change's command or diff. Approved plans are compared by that text, so it is a stored format,
-and the journals of every release get the same titles. A title is only displayed: no decision depends on it.
+A title is derived from the change's command or diff, so the journals of every release get the same titles. If you
+reword a description, add a pattern for the new text. A title is only displayed: no decision depends on it.
 """
 
 import re

@@ -184,6 +184,7 @@ class SaveSnapshotAlongside(SaveSnapshot):
 
     has_begun: threading.Event = field(default_factory=threading.Event, kw_only=True, compare=False, repr=False)
     """Set once it no longer has to wait for other changes."""
+    planned_as = "SaveSnapshot"
 
     def do(self, shell: Shell) -> bool:
         shell.run(harmless("#: check that this run has the host's lock\ntrue"), seconds=30, change=True)

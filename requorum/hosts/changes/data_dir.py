@@ -105,11 +105,15 @@ class MoveAside(ScriptChange):
     names: tuple[str, ...] = field(default=(), repr=False)
     """The entries to move. Without any, all are moved, as is right for a WAL directory."""
     can_share_command = True
+    not_planned = ("needed",)
 
     def describe(self) -> str:
         if self.names:
             return sh(t"mv {self.data_dir}/member {self.to}/    (only etcd's own files)")
         return sh(t"mv {self.data_dir}/* {self.to}/    (all but {BACKUP_GLOB:raw}, lost+found)")
+
+    def plan_values(self) -> dict[str, object]:
+        return super().plan_values() | {"only_etcd_files": bool(self.names)}
 
     def test(self) -> str:
         data_dir, to = quote(self.data_dir), quote(self.to)
@@ -146,6 +150,9 @@ class MoveBack(ScriptChange):
         moved = "member" if self.names else "*"
         clear = sh(t"mv {self.data_dir}/{moved:raw} {self.after_it}/    (if it is not empty)")
         return sh(t"{clear:raw}\nmv {self.aside}/<the first pass>/* {self.data_dir}/")
+
+    def plan_values(self) -> dict[str, object]:
+        return super().plan_values() | {"only_etcd_files": bool(self.names)}
 
     def test(self) -> str:
         return sh(t'{_define_movable(self.names):raw}[ -z "$(passes {self.aside})" ]')

@@ -8,6 +8,7 @@ from typing import ClassVar
 
 from requorum.common.parsing.diff import unified_hunks
 from requorum.common.parsing.file_secrets import redact_env_file
+from requorum.common.parsing.initial_cluster import with_sorted_members
 from requorum.common.parsing.yaml_secrets import redact_yaml
 from requorum.common.shell import call, sh, shell_script
 from requorum.etcd.config.traced import Span, join
@@ -58,6 +59,8 @@ class WriteFile(ClientChange):
 
     Any other content stays off the command line, and its diff shows only what the allow-list permits.
     """
+    describes_run: bool = field(default=False, kw_only=True, repr=False, compare=False)
+    """The content has the run's operator, or the state that it found. A plan then fixes only the path and the mode."""
 
     _BESIDE: ClassVar[str] = '"$path"'
     can_share_command = True
@@ -67,13 +70,24 @@ class WriteFile(ClientChange):
         return self.path
 
     def describe(self) -> str:
-        """Return the diff. It is computed from the real lines, so that a change of a redacted value still shows."""
-        old, new = (_bytes(text).decode("utf-8", "backslashreplace") for text in (self.before or "", self.content))
-        hunks = unified_hunks(old, new, str if self.is_generated else self._redact)
-        if not hunks:
+        diff = self._diff()
+        if not diff:
             return sh(t"write {self.path}")
         source = self.path if self.before is not None else "/dev/null"
-        return redact("\n".join([f"--- {source}", f"+++ {self.path}", *hunks]).rstrip())
+        return f"--- {source}\n+++ {self.path}\n{diff}"
+
+    def plan_values(self) -> dict[str, object]:
+        values: dict[str, object] = {"path": self.path, "mode": self.mode}
+        if not self.describes_run:
+            values["is_edit"] = self.before is not None
+            values["diff"] = with_sorted_members(self._diff())
+        return values
+
+    def _diff(self) -> str:
+        """Return the redacted hunks. They are computed from the real lines, so that a change of a redacted value still shows."""
+        old, new = (_bytes(text).decode("utf-8", "backslashreplace") for text in (self.before or "", self.content))
+        hunks = unified_hunks(old, new, str if self.is_generated else self._redact)
+        return redact("\n".join(hunks).rstrip())
 
     def _redact(self, text: str) -> str:
         """Return what may be recorded of the file, line for line."""
@@ -211,6 +225,7 @@ class AssembleFile(ScriptChange):
     They are sent with the script instead.
     """
     can_share_command = True
+    not_planned = ("parts", "sha256")
 
     @classmethod
     def of(
@@ -237,10 +252,20 @@ class AssembleFile(ScriptChange):
         return self.path
 
     def describe(self) -> str:
-        sources = dict.fromkeys(part.path for part in self.parts if isinstance(part, Span))
-        new = [line for part in self.parts if isinstance(part, str) for line in part.strip().splitlines()]
-        heading = sh(t"write {self.path}") + (f" from {', '.join(sources)}, with:" if sources else ":")
-        return "\n".join([heading, *(f"+{line}" for line in new)])
+        heading = sh(t"write {self.path}") + (f" from {', '.join(self._sources)}, with:" if self._sources else ":")
+        return "\n".join([heading, *(f"+{line}" for line in self._new_lines)])
+
+    def plan_values(self) -> dict[str, object]:
+        new_text = with_sorted_members("\n".join(self._new_lines))
+        return super().plan_values() | {"sources": self._sources, "new_text": new_text}
+
+    @property
+    def _sources(self) -> list[str]:
+        return list(dict.fromkeys(part.path for part in self.parts if isinstance(part, Span)))
+
+    @property
+    def _new_lines(self) -> list[str]:
+        return [line for part in self.parts if isinstance(part, str) for line in part.strip().splitlines()]
 
     def test(self) -> str:
         return sh(t'[ "$(sha256sum 2>/dev/null < {self.path})" = "{self.sha256:raw}  -" ]')
@@ -279,6 +304,7 @@ class RestoreFile(ScriptChange):
     """The checksum of the backup."""
     instead: str
     """The checksum of the file to replace. A file with any other content is left alone."""
+    not_planned = ("sha256", "instead")
 
     def describe(self) -> str:
         return sh(t"cp -a {self.backup} {self.path}")

@@ -65,6 +65,7 @@ class TryStart(ScriptChange):
     patience: int = 30
 
     seconds = 90
+    not_planned = ("directory", "patience")
 
     def describe(self) -> str:
         return f"{self.command}    (the guard reads etcd's settings, and kills it)\n{self.stop_command}"

@@ -81,6 +81,7 @@ class PromoteMember(MemberChange):
 
     client_urls: tuple[str, ...] = ()
     """The learner's client URLs, without loopback addresses."""
+    not_planned = ("client_urls",)
 
     def describe(self) -> str:
         return sh(t"etcdctl member promote <ID of {self.name}>")
@@ -113,6 +114,9 @@ class RemoveMember(MemberChange):
     def describe(self) -> str:
         return f"etcdctl member remove {self.id:x}    ({self.name})"
 
+    def plan_values(self) -> dict[str, object]:
+        return super().plan_values() | {"id": f"{self.id:x}"}
+
     def test(self) -> str:
         return f"output=$(ctl member list) && ! grep -q '^{self.id:x}, ' <<< \"$output\""
 
@@ -132,6 +136,9 @@ class HandOverLeadership(ScriptChange):
 
     def describe(self) -> str:
         return f"etcdctl move-leader {self.successor:x}    (if this member is the leader)"
+
+    def plan_values(self) -> dict[str, object]:
+        return {"successor": f"{self.successor:x}"}
 
     def test(self) -> str:
         return (
@@ -165,6 +172,9 @@ class UpdatePeerUrls(MemberChange):
 
     def describe(self) -> str:
         return f"etcdctl member update {self.id:x} --peer-urls={quote(','.join(self.peer_urls))}"
+
+    def plan_values(self) -> dict[str, object]:
+        return super().plan_values() | {"id": f"{self.id:x}"}
 
     def test(self) -> str:
         return f"{self.listed()} | grep -q '^{self.id:x}, '"

@@ -100,6 +100,7 @@ class AwaitMember(ScriptChange):
     patience: float = 60
     since: int = field(default=0, compare=False, repr=False)
     """The host's time before the start. Older lines of the log are not blamed."""
+    not_planned = ("patience",)
 
     def describe(self) -> str:
         return "wait until etcd serves a linearizable read" if self.serves else "wait until etcd keeps running"

@@ -171,6 +171,7 @@ class StopEtcd(ScriptChange):
     """The container to kill, if etcd runs in one."""
     engine: str = field(default="docker", repr=False)
     can_share_command = True
+    not_planned = ("container",)
 
     def describe(self) -> str:
         return f"systemctl stop {self.unit} (SIGKILL if it has not exited after {self.patience:g} s)"
@@ -223,6 +224,7 @@ class StartEtcd(Start):
     """Poll etcd for readiness, because it runs in a container or its unit is not of Type=notify."""
     keeps_image: bool = field(default=False, compare=False, repr=False)
     """The unit runs a container, and must not pull an image that is present."""
+    not_planned = ("patience", "poll")
 
     def describe(self) -> str:
         return f"systemctl start {self.unit}"

@@ -78,6 +78,7 @@ class CommitWal(ScriptChange):
     aside: str
     """The directory in which the original is saved, named SEGMENT.LENGTH after the length of its records."""
     can_share_command = True
+    not_planned = ("append",)
 
     def describe(self) -> str:
         append = self.append
@@ -122,6 +123,7 @@ class VerifyOnCopy(ScriptChange):
     """None under `--plan`, where the change is only described."""
     loading: int = 0
     """Extra seconds for the sandbox to load the database."""
+    not_planned = ("append", "version", "prediction", "loading")
 
     def describe(self) -> str:
         return sh(

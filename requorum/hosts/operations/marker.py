@@ -206,4 +206,4 @@ def remove_marker(facts: HostFacts, *, whole: bool, reached: Collection[str]) ->
 
 
 def _write(facts: HostFacts, path: str, content: Marker) -> WriteFile:
-    return WriteFile(facts.name, path, content.text(), mode="0600", is_generated=True)
+    return WriteFile(facts.name, path, content.text(), mode="0600", is_generated=True, describes_run=True)

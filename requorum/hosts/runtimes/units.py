@@ -74,7 +74,7 @@ class UnitRuntime(Runtime):
             "AssertPathExists=/this-host-is-fenced-by-requorum\n"
         )
         return [
-            WriteFile(facts.name, path, text, is_generated=True),
+            WriteFile(facts.name, path, text, is_generated=True, describes_run=True),
             ReloadUnits(facts.name, path, present=True),
             *self.stop(facts),
         ]

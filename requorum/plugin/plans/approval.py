@@ -17,7 +17,7 @@ from requorum.audit import plan_file
 from requorum.audit.journal.file import SITE_PREFIX, Journal, JournalError
 from requorum.audit.journal.records import ChangeEnded, Planned, PlannedStep, PlanRecorded, Record
 from requorum.audit.plan_comparison import compare
-from requorum.audit.plan_file import RECOVERY, REPORTS, Plan, PlanFileError, PlannedChange, stable_text
+from requorum.audit.plan_file import RECOVERY, REPORTS, Plan, PlanFileError, PlannedChange, as_planned
 from requorum.common import invocation
 from requorum.common.fetched import FETCHED
 from requorum.common.shell import sh
@@ -61,7 +61,7 @@ def load(config: pytest.Config, given: str | None, inventory: Inventory) -> None
     try:
         with (path / plan_file.NAME if given and path.is_dir() else path).open("rb") as file:
             content = file.read(plan_file.MAX_BYTES + 1)
-        plan = plan_file.in_present_words(plan_file.parse(content))
+        plan = plan_file.parse(content)
         if plan.cluster != inventory.cluster:
             raise PlanFileError(f"is for cluster {plan.cluster}, but the inventory describes {inventory.cluster}")
     except (OSError, PlanFileError) as error:
@@ -88,8 +88,7 @@ class Approval:
         if self._approved:
             run.approved_plan = self._approved.sha256
             run.approved_survivor = self._approved.plan.basis.survivor
-            run.approved_changes = frozenset(line for planned in self._approved.plan.changes for line in planned.change)
-            run.is_bump_approved = any(planned.is_bump for planned in self._approved.plan.changes)
+            run.approved_changes = tuple(change.values for change in self._approved.plan.changes)
 
     def require(self, sites: SiteCollection | None) -> None:
         """Compare the latest survey with the plan, unless that was done. Raises NotConfirmedError if it is not covered."""
@@ -151,7 +150,7 @@ class Approval:
         if (plan.basis.roles, plan.basis.verdict) != (now.roles, now.verdict):
             return differences  # most changes differ as a result, and would bury the cause
         try:
-            changes = simulated_changes(simulate(self._config, run), placeholders_of(run))
+            changes = simulated_changes(simulate(self._config, run), placeholders_of(run), with_values=plan.has_values)
         except SimulationError as error:
             if sites and not differences:
                 self._obstacles = sites.name_steps(error.failed)
@@ -163,8 +162,9 @@ class Approval:
             present = {change.step for change in changes}
             planned = [change for change in planned if change.step in present or sites.is_blocking(change.step)]
         if sites and not differences:
-            differing = [change for change in (*planned, *changes) if change not in planned or change not in changes]
-            self._obstacles = sites.name_steps([change.step for change in differing])
+            differing = {change.key for change in planned} ^ {change.key for change in changes}
+            steps = [change.step for change in (*planned, *changes) if change.key in differing]
+            self._obstacles = sites.name_steps(steps)
         changed = plan_differences.in_changes(planned, changes)
         if changed and plan.requorum != __version__:
             changed.append(f"The plan was made by Requorum {plan.requorum}. This is {__version__}.")
@@ -187,10 +187,13 @@ class Approval:
     def _record(self, approved: Approved, result: Literal["matches", "resumed"]) -> None:
         plan = approved.plan
         earlier = self._applied_earlier(approved) if result == "resumed" else ()
-        changes = tuple(change.key for change in plan.changes)
+        changes = tuple((change.step, change.host, change.text) for change in plan.changes)
+        compared = tuple(change.values for change in plan.changes) if plan.has_values else ()
         placeholders = placeholders_of(self._run)
         self._run.journal.add(
-            PlanRecorded(result, approved.sha256, plan.run, plan.operator, changes, placeholders, earlier)
+            PlanRecorded(
+                result, approved.sha256, plan.run, plan.operator, changes, placeholders, earlier, compared=compared
+            )
         )
 
     def _applied_earlier(self, approved: Approved) -> tuple[int, ...]:
@@ -283,13 +286,18 @@ def placeholders_of(run: BaseRun) -> tuple[tuple[str, str], ...]:
     return (*sorted(paths.items(), key=lambda pair: -len(pair[0])), *own, (run.recovery, RECOVERY))
 
 
-def simulated_changes(records: Iterable[Record], placeholders: Sequence[tuple[str, str]]) -> list[PlannedChange]:
+def simulated_changes(
+    records: Iterable[Record], placeholders: Sequence[tuple[str, str]], *, with_values: bool = True
+) -> list[PlannedChange]:
+    """Return the changes in a simulation's journal. Without values, they can be compared with a plan that has only text."""
     steps: dict[str, PlannedStep] = {}
     changes = []
     for record in records:
         if isinstance(record, Planned):
             steps = {step.step: step for step in record.steps}
         elif isinstance(record, ChangeEnded):
-            step, lines = steps[record.step], stable_text(record.shown, placeholders).split("\n")
-            changes.append(PlannedChange(str(step.number), step.title, record.step, record.host, lines))
+            step = steps[record.step]
+            text, compared = as_planned(record.shown, record.compared if with_values else None, placeholders)
+            lines = text.split("\n")
+            changes.append(PlannedChange(str(step.number), step.title, record.step, record.host, lines, compared))
     return changes

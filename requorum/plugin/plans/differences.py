@@ -5,7 +5,7 @@ import re
 from collections.abc import Iterator, Sequence
 
 from requorum.audit.plan_comparison import COMMIT_WAL
-from requorum.audit.plan_file import Basis, PlannedChange
+from requorum.audit.plan_file import Basis, PlannedChange, with_hidden_differences
 from requorum.audit.report.terms import display_name
 from requorum.common.decisions import Decisions
 from requorum.run.loss import JOIN_ROLLBACK_LOSS, Loss
@@ -97,22 +97,52 @@ def in_changes(planned: Sequence[PlannedChange], now: Sequence[PlannedChange]) -
     lines = []
     for step, title in titles.items():
         old, new = before.get(step, []), after.get(step, [])
-        # `at_start` compares the last WAL entry and the data loss, so the same entries are kept.
-        is_committed = step.startswith(COMMIT_WAL) and not new
-        if not (is_committed or (step.startswith(_BEFORE_MARKER) and set(new) <= set(old))):
-            lines += _diff(title, old, new)
+        old_keys = [change.key for change in old]
+        new_keys = [change.key for change in new]
+        if old_keys == new_keys:
+            continue
+        if step.startswith(COMMIT_WAL) and not new:
+            continue  # `at_start` compares the last WAL entry and the data loss, so the same entries are kept.
+        if step.startswith(_BEFORE_MARKER) and set(new_keys) <= set(old_keys):
+            continue
+        lines += _describe_step(title, old, new)
     if not lines and [step for step in before if step in after] != [step for step in after if step in before]:
         lines.append("The steps or their hosts are in another order.")
     return lines
 
 
-def _by_step(changes: Sequence[PlannedChange]) -> dict[str, list[str]]:
-    steps: dict[str, list[str]] = {}
-    for planned in changes:
-        first, *rest = planned.change or [""]
-        where = "" if display_name(planned.host) == _step_host(planned) else f"on {display_name(planned.host)}: "
-        steps.setdefault(planned.step, []).extend([where + first, *rest])
+def _by_step(changes: Sequence[PlannedChange]) -> dict[str, list[PlannedChange]]:
+    steps: dict[str, list[PlannedChange]] = {}
+    for change in changes:
+        steps.setdefault(change.step, []).append(change)
     return steps
+
+
+def _describe_step(title: str, planned: Sequence[PlannedChange], now: Sequence[PlannedChange]) -> list[str]:
+    """Return a diff of the descriptions of only those changes whose values differ. It is never empty."""
+    matcher = difflib.SequenceMatcher(
+        None, [change.key for change in planned], [change.key for change in now], autojunk=False
+    )
+    lines = []
+    for tag, old, old_end, new, new_end in matcher.get_opcodes():
+        if tag != "equal":
+            before = planned[old:old_end]
+            after = now[new:new_end]
+            lines += _diff_lines(_describe(before, after), _describe(after, before))
+    return [_headline(title, planned, now), *(lines or ["  Its changes have the same descriptions, but other values."])]
+
+
+def _describe(changes: Sequence[PlannedChange], others: Sequence[PlannedChange]) -> list[str]:
+    """Return the lines that describe changes which take the place of the others."""
+    lines = []
+    for index, change in enumerate(changes):
+        text = change.text
+        if index < len(others):
+            text = with_hidden_differences(text, change.values, others[index].values)
+        if display_name(change.host) != _step_host(change):
+            text = f"on {display_name(change.host)}: {text}"
+        lines += text.split("\n")
+    return lines
 
 
 def _step_host(change: PlannedChange) -> str:
@@ -141,11 +171,20 @@ def _changed(what: str, planned: object, now: object) -> list[str]:
 
 
 def _diff(what: str, planned: Sequence[str], now: Sequence[str]) -> list[str]:
+    lines = _diff_lines(planned, now)
+    return [_headline(what, planned, now), *lines] if lines else []
+
+
+def _headline(what: str, planned: Sequence[object], now: Sequence[object]) -> str:
+    note = " (not in the plan)" if not planned else " (no longer)" if not now else ""
+    return f"{what}{note}:"
+
+
+def _diff_lines(planned: Sequence[str], now: Sequence[str]) -> list[str]:
     """Return the lines that only one side has. They are labelled with words, because they may be lines of a diff."""
     lines = []
     for tag, old, old_end, new, new_end in difflib.SequenceMatcher(None, planned, now, autojunk=False).get_opcodes():
         if tag != "equal":
             lines += [f"  planned: {line}" for line in planned[old:old_end]]
             lines += [f"  now:     {line}" for line in now[new:new_end]]
-    note = " (not in the plan)" if not planned else " (no longer)" if not now else ""
-    return [f"{what}{note}:", *lines] if lines else []
+    return lines

@@ -8,14 +8,14 @@ import ast
 import hashlib
 import inspect
 import linecache
-import shlex
 import textwrap
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path, PurePath
 from types import FrameType
 
-from requorum.audit.journal.records import ChangeEnded, ChangeIntended, ChangeResult
+from requorum.audit.journal.records import SITE_ACTION, ChangeEnded, ChangeIntended, ChangeResult, ChangeValues
+from requorum.common.shell import quote
 from requorum.plugin.site.errors import is_site_file, redact_site_text
 from requorum.remote.testinfra import TestinfraHost
 from requorum.run.base_run import BaseRun
@@ -34,18 +34,24 @@ class SiteAction:
     def __init__(self, run: BaseRun, step: str, host: str, text: str) -> None:
         self._run, self._step, self._host = run, step, host
         listing = _list_body(inspect.currentframe(), run.inventory.steps)
-        self._shown = redact_site_text("\n".join([f"site action: {text}", *(f"  {line}" for line in listing)]))
+        source = redact_site_text("\n".join([text, *(f"  {line}" for line in listing)]))
+        self._shown = f"site action: {source}"
+        self._compared = ChangeValues(SITE_ACTION, {"source": source})
         self._identity = hashlib.sha256(step.encode()).hexdigest()[:12]
 
     def begin(self) -> None:
         """Journal the intent. Raises OrphanedError and JournalError, like the executor."""
         if not self._run.has_controller():
             raise OrphanedError("This worker has lost its controller. It makes no further changes.")
-        self._run.journal.add(ChangeIntended(self._step, self._host, self._identity, self._shown))
+        self._run.journal.add(
+            ChangeIntended(self._step, self._host, self._identity, self._shown, compared=self._compared)
+        )
 
     def end(self, result: ChangeResult, detail: str = "") -> None:
         """Journal the result. Raises JournalError."""
-        self._run.journal.add(ChangeEnded(self._step, self._host, self._identity, self._shown, result, detail))
+        self._run.journal.add(
+            ChangeEnded(self._step, self._host, self._identity, self._shown, result, detail, compared=self._compared)
+        )
 
 
 def _list_body(frame: FrameType | None, directories: Sequence[Path]) -> Iterator[str]:
@@ -112,7 +118,7 @@ def _commands(statement: ast.With, names: Mapping[str, object]) -> Iterator[str]
             continue
         with suppress(TypeError, ValueError, AttributeError, ArithmeticError):
             command, *values = (eval(compile(ast.Expression(a), "", "eval"), dict(known)) for a in arguments)
-            yield command % tuple(shlex.quote(str(value)) for value in values) if values else str(command)
+            yield command % tuple(quote(str(value)) for value in values) if values else str(command)
 
 
 def _is_inert(expression: ast.expr, known: Mapping[str, object]) -> bool:

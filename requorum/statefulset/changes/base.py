@@ -21,6 +21,9 @@ class ClusterChange(Change[MemberShell]):
 
     workload: Workload = field(repr=False)
 
+    def plan_values(self) -> dict[str, object]:
+        return super().plan_values() | {"statefulset": self.workload.name}
+
     @abstractmethod
     def apply(self, session: Session) -> bool | None:
         """Make the change, or return False if it was not needed. Raises ChangeFailedError and RemoteError."""

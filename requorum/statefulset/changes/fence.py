@@ -21,6 +21,7 @@ class SetRange(ClusterChange):
 
     size: int
     fence: Fence | None
+    not_planned = ("size",)
 
     @property
     def _members(self) -> list[str]:
@@ -30,6 +31,9 @@ class SetRange(ClusterChange):
     def describe(self) -> str:
         action = f"set the range of statefulset/{self.workload.name} to {', '.join(self._members)}"
         return f"{action}, and {'write' if self.fence else 'remove'} {FENCE}"
+
+    def plan_values(self) -> dict[str, object]:
+        return super().plan_values() | {"members": self._members, "fence": self.fence is not None}
 
     def apply(self, session: Session) -> None:
         present = session.kubectl.unrecorded.workload()

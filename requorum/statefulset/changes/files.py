@@ -104,6 +104,7 @@ class MakeSnapshot(Transfer):
     rebuild: Rebuild
     to: Path
     make: Callable[[PodShell], Restored] = field(repr=False)
+    not_planned = ("rebuild",)
 
     def describe(self) -> str:
         return f"write {self.to}, and try it with the etcd in this pod"
@@ -125,9 +126,13 @@ class StageSnapshot(Transfer):
     rebuild: Rebuild
     directories: Directories
     snapshot: Path
+    not_planned = ("rebuild",)
 
     def describe(self) -> str:
         return sh(t"etcdutl snapshot restore {self.snapshot:raw} {self._flags:words}")
+
+    def plan_values(self) -> dict[str, object]:
+        return super().plan_values() | {"flags": self._flags}
 
     @property
     def _flags(self) -> list[str]:

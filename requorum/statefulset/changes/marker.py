@@ -15,6 +15,7 @@ from requorum.statefulset.facts.settings import Json
 @dataclass(frozen=True)
 class WriteMarker(ClusterChange):
     marker: Marker
+    not_planned = ("marker",)
 
     def describe(self) -> str:
         return f"annotate statefulset/{self.workload.name} with {MARKER}"
@@ -59,6 +60,7 @@ class RemoveMarker(ClusterChange):
 
     serving: str = ""
     """A member of the recovered cluster; empty after a rollback."""
+    not_planned = ("serving",)
 
     def describe(self) -> str:
         return f"remove {MARKER} from statefulset/{self.workload.name}, and restore its retention policy"

@@ -37,6 +37,7 @@ _PEER_FLAGS = (
 class LeaderChange(ClusterChange):
     voters: tuple[str, ...]
     """The pods among which the leader is sought."""
+    not_planned = ("voters",)
 
     def _leader(self, session: Session) -> Etcdctl:
         return session.leader(self.workload, self.voters)
@@ -58,6 +59,9 @@ class RemoveMember(LeaderChange):
 
     def describe(self) -> str:
         return f"etcdctl member remove {self.member_id:x}" if self.member_id else f"remove the member of {self.host}"
+
+    def plan_values(self) -> dict[str, object]:
+        return super().plan_values() | {"member_id": f"{self.member_id:x}"}
 
     def apply(self, session: Session) -> bool:
         removed = []
@@ -87,6 +91,9 @@ class AddLearner(LeaderChange):
     def describe(self) -> str:
         return shlex.join(["etcdctl", *self._words])
 
+    def plan_values(self) -> dict[str, object]:
+        return super().plan_values() | {"arguments": self._words}
+
     def apply(self, session: Session) -> None:
         def add() -> str:
             leader = self._leader(session)
@@ -112,6 +119,7 @@ class WriteFirstWal(LeaderChange, Transfer):
     directories: Directories
     lacks_name: bool = False
     """The leader cannot look the learner up, so the learner needs that member list to connect first."""
+    not_planned = ("voters", "lacks_name")
 
     def describe(self) -> str:
         return f"create the new member's first WAL in {self.directories.new_wal}"
@@ -207,6 +215,12 @@ class Maintain(ClusterChange):
 
     def describe(self) -> str:
         return describe_turn(self.turn) if self.turn else f"etcdctl {self.task}"
+
+    def plan_values(self) -> dict[str, object]:
+        values = super().plan_values()
+        if self.turn:
+            values |= {"hands_over": bool(self.turn.successor), "removes_leftover": self.turn.removes_leftover}
+        return values
 
     @property
     def seconds(self) -> float:

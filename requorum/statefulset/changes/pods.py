@@ -135,6 +135,9 @@ class BindClaims(ClusterChange):
     def describe(self) -> str:
         return f"let the pod {self.host} bind {', '.join(self.workload.claim_names(self.host))}, without starting etcd"
 
+    def plan_values(self) -> dict[str, object]:
+        return super().plan_values() | {"claims": list(self.workload.claim_names(self.host))}
+
     def apply(self, session: Session) -> None:
         def find_unbound() -> str:
             if not set(self.workload.claim_names(self.host)) <= set(session.kubectl.unrecorded.claims()):
@@ -160,6 +163,9 @@ class MountVolume(ClusterChange):
 
     def describe(self) -> str:
         return f"mount {', '.join(self.workload.claim_names(self.host))} in a maintenance pod"
+
+    def plan_values(self) -> dict[str, object]:
+        return super().plan_values() | {"claims": list(self.workload.claim_names(self.host))}
 
     def apply(self, session: Session) -> None:
         pod = require_stopped(session, self.host)
@@ -225,6 +231,8 @@ class StartMember(ClusterChange):
 class ResumeMember(StartMember):
     """Start a member with its old data, and let it load them. Emptied members then cannot bootstrap a new cluster."""
 
+    planned_as = "StartMember"
+
     def apply(self, session: Session) -> None:
         def find_unloaded() -> str:
             pod = session.pod(self.host)
@@ -251,6 +259,7 @@ class RemoveReaders(ClusterChange):
 class RemoveOwnPods(ClusterChange):
     lost: tuple[str, ...] = ()
     """The members whose pods may end only when their node returns."""
+    not_planned = ("lost",)
 
     def describe(self) -> str:
         return f"delete the pods with the label {OWNER_LABEL}={self.workload.name}"

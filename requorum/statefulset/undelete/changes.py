@@ -13,9 +13,13 @@ class RememberSnapshot(ClusterChange):
     file: Path
     snapshot: Path | None
     """None if the revision is compacted. The change is still listed, so that an approved plan stays valid."""
+    not_planned = ("snapshot",)
 
     def describe(self) -> str:
         return f"name the snapshot in {self.file.name} in the reports directory, if it has the old keys"
+
+    def plan_values(self) -> dict[str, object]:
+        return super().plan_values() | {"file": self.file.name}
 
     def apply(self, session: Session) -> bool:
         if self.snapshot is None:
@@ -31,6 +35,9 @@ class ForgetSnapshot(ClusterChange):
 
     def describe(self) -> str:
         return f"remove {self.file.name} from the reports directory"
+
+    def plan_values(self) -> dict[str, object]:
+        return super().plan_values() | {"file": self.file.name}
 
     def apply(self, session: Session) -> None:
         with writing_locally(self.file.parent):

@@ -1,4 +1,4 @@
-"""The stable text of a change, and planned against done."""
+"""Planned against done, by values and for the earlier releases' plans, which have only text."""
 
 import pytest
 
@@ -6,6 +6,7 @@ from requorum.audit.journal.records import (
     ChangeEnded,
     ChangeIntended,
     ChangeResult,
+    ChangeValues,
     HostSurveyed,
     Planned,
     PlannedStep,
@@ -14,7 +15,7 @@ from requorum.audit.journal.records import (
     StepEnded,
 )
 from requorum.audit.plan_comparison import compare
-from requorum.audit.plan_file import stable_text
+from requorum.audit.plan_legacy import stored_text
 
 HERE = (("/home/ops/reports/prod", "<reports>"), ("20260314T021500Z", "<recovery>"))
 THERE = (("/srv/my reports/prod", "<reports>"), ("20260314T024501Z-2", "<recovery>"))
@@ -36,7 +37,7 @@ EDIT = "--- /etc/a\n+++ /etc/a\n@@ -1 +1 @@\n-old\n+{}"
     ],
 )
 def test_the_same_change_reads_the_same_in_another_run(here: str, there: str) -> None:
-    assert stable_text(here, HERE) == stable_text(there, THERE)
+    assert stored_text(here, HERE) == stored_text(there, THERE)
 
 
 @pytest.mark.parametrize(
@@ -49,7 +50,7 @@ def test_the_same_change_reads_the_same_in_another_run(here: str, there: str) ->
     ],
 )
 def test_different_changes_stay_different(one: str, other: str) -> None:
-    assert stable_text(one, HERE) != stable_text(other, HERE)
+    assert stored_text(one, HERE) != stored_text(other, HERE)
 
 
 def attempt(step: str, shown: str, result: ChangeResult | None) -> list[Record]:
@@ -132,3 +133,34 @@ def test_only_a_promotion_may_run_on_another_host_than_planned() -> None:
         *attempt("s[c]", promote, "done"),
         *attempt("s[c]", "reload", "done"),
     ) == ["done as planned", "not done", "not planned"]
+
+
+def removal(member: str) -> ChangeValues:
+    return ChangeValues("RemoveMember", {"id": member})
+
+
+@pytest.mark.parametrize(
+    ("done", "result", "expected"),
+    [
+        (removal("a1"), "done", ["done as planned"]),
+        (removal("b2"), "done", ["done differently"]),
+        (removal("b2"), "held", ["not done"]),
+        (ChangeValues("PromoteMember", {"id": "a1"}), "done", ["not done", "not planned"]),
+    ],
+)
+def test_the_values_decide_and_not_the_text(done: ChangeValues, result: ChangeResult, expected: list[str]) -> None:
+    plan = PlanRecorded("matches", "", "", "", (("s[a]", "a", "remove it"),), compared=(removal("a1"),))
+    assert statuses(plan, ChangeEnded("s[a]", "a", "", "in other words", result, "", compared=done)) == expected
+
+
+def test_a_difference_that_the_text_lacks_is_shown() -> None:
+    plan = PlanRecorded("matches", "", "", "", (("s[a]", "a", "remove it"),), compared=(removal("a1"),))
+    comparison = compare([plan, ChangeEnded("s[a]", "a", "", "remove it", "done", "", compared=removal("b2"))])
+    assert [(row.planned, row.done) for row in comparison.rows] == [("remove it\n(id: a1)", "remove it\n(id: b2)")]
+
+
+def test_a_run_under_a_plan_without_values_is_compared_by_text() -> None:
+    plan = PlanRecorded("resumed", "", "", "", (("s[a]", "a", "remove it"),))
+    assert statuses(plan, ChangeEnded("s[a]", "a", "", "remove it", "done", "", compared=removal("a1"))) == [
+        "done as planned"
+    ]

@@ -50,6 +50,9 @@ class WriteLocalCopy(WriteFile):
     def describe(self) -> str:
         return sh(t"write {self.path}")
 
+    def plan_values(self) -> dict[str, object]:
+        return {"path": self.path, "mode": self.mode}
+
     def act(self) -> str:
         return f"umask 077\n{super().act()}"
 
@@ -61,6 +64,7 @@ class CopyLocalFile(ScriptChange):
     source: str
     to: str
     sha256: str
+    not_planned = ("sha256",)
 
     def describe(self) -> str:
         return sh(t"cp -a {self.source} {self.to}")

@@ -163,7 +163,9 @@ class AnsibleGroup:
         return [*save_original, self._write(record), *edit] if edit else []
 
     def _write(self, record: Original) -> Change:
-        return WriteFile(CONTROL_NODE, str(self._record_path), record.text(), mode="0600", is_generated=True)
+        return WriteFile(
+            CONTROL_NODE, str(self._record_path), record.text(), mode="0600", is_generated=True, describes_run=True
+        )
 
     def _update(self, record: Original) -> Change:
         """Return the change that writes the record, or deletes it once every host is back in the group."""

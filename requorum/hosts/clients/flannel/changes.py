@@ -42,6 +42,7 @@ class RestartFlannel(ClientChange):
     config: FlanneldConf
     patience: float = 60
     """The seconds to wait for the new process."""
+    not_planned = ("config", "patience")
 
     @property
     def seconds(self) -> float:

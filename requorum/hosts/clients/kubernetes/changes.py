@@ -34,6 +34,7 @@ class StopComponents(ClientChange):
     components: tuple[str, ...]
     grace: int = 0
     """Seconds between SIGTERM and SIGKILL. The components have no state on disk, and without etcd they do not end in time."""
+    not_planned = ("grace",)
 
     @property
     def seconds(self) -> float:
@@ -87,6 +88,7 @@ class StartComponents(ClientChange):
     """False if a component is known to exit at once. Its start is then left to the kubelet."""
 
     seconds = 90
+    not_planned = ("can_run",)
 
     def describe(self) -> str:
         return f"systemctl restart {KUBELET}, unless it starts {', '.join(self.components)} at once"
@@ -108,8 +110,15 @@ class StartComponents(ClientChange):
 class EditServers(WriteFile):
     def describe(self) -> str:
         """Return the new value. A diff would redact it like every other argument."""
+        return f"set {manifest.SERVERS}={self._servers} in {self.path}"
+
+    def plan_values(self) -> dict[str, object]:
+        return {"path": self.path, "servers": self._servers}
+
+    @property
+    def _servers(self) -> str:
         edited = manifest.parse(self.content)
-        return without_credentials(f"set {manifest.SERVERS}={','.join(edited.urls if edited else ())} in {self.path}")
+        return without_credentials(",".join(edited.urls if edited else ()))
 
 
 @dataclass(frozen=True)
@@ -123,6 +132,7 @@ class ReleaseLeases(ClientChange):
     components: tuple[str, ...]
     address: str
     port: int
+    not_planned = ("address", "port")
 
     def describe(self) -> str:
         return f"release the leases of {', '.join(self.components)}, if an ended process of this host holds them"

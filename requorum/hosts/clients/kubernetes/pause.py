@@ -8,6 +8,7 @@ The parked manifest is the only record of a pause. An undelete or an ordinary re
 
 from functools import partial
 
+from requorum.audit.journal.records import ChangeValues
 from requorum.common.problems import Problem
 from requorum.etcd.storage.key_order import prefix_end
 from requorum.hosts.changes.etcd_client import HostClient
@@ -17,7 +18,6 @@ from requorum.hosts.clients.kubernetes.facts import (
     MANAGER,
     ControlPlaneHost,
     control_plane_of,
-    manifest_path,
 )
 from requorum.hosts.clients.kubernetes.fixture import ControlPlane
 from requorum.hosts.clients.kubernetes.operations import GRACE_SECONDS
@@ -74,7 +74,7 @@ def plan_pause(run: Run, member: str, *, is_needed: bool) -> Pause:
             continue  # Restarting the kubelet would start a member that is down, perhaps without its data.
         states[name] = state
     is_pending = any(MANAGER in state.pending_restarts for state in states.values())
-    is_approved = any(manifest_path(MANAGER) in line for line in run.approved_changes)
+    is_approved = any(map(_stops_manager, run.approved_changes))
     if states and (is_pending or (is_approved if run.approved_plan else is_needed)):
         return Pause(tuple(states), is_pending, _describe_others(run, member, states) if is_needed else "")
     if not is_needed:
@@ -84,6 +84,10 @@ def plan_pause(run: Run, member: str, *, is_needed: bool) -> Pause:
         return Pause(risk=_RISK.format(reason=reason, remedy="make a new plan"))
     reason = "Requorum has found no controller manager that it can stop."
     return Pause(risk=_RISK.format(reason=reason, remedy=_LIST_HOSTS))
+
+
+def _stops_manager(change: ChangeValues) -> bool:
+    return change.kind == StopComponents.__name__ and MANAGER in change.values.get("components", "").split()
 
 
 def _describe_others(run: Run, member: str, states: dict[str, ControlPlaneHost]) -> str:

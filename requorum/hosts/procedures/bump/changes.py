@@ -92,6 +92,7 @@ class StageBump(ScriptChange):
     test_keys: set[str] = field(default_factory=set, repr=False, compare=False)
     """Receives the test key if the copy gets one, which depends on the size of the copied database."""
     takes_host_lock: ClassVar[bool] = True
+    not_planned = ("client_urls", "version", "user", "loading", "record", "report")
 
     @property
     def keys_tested_in_copy(self) -> tuple[str, ...]:
@@ -106,6 +107,9 @@ class StageBump(ScriptChange):
             t"raise the copy's compacted revision by {self.record.bump:raw}; "
             t"start a sandbox etcd on the copy, which must serve that revision and save a Raft snapshot"
         )
+
+    def plan_values(self) -> dict[str, object]:
+        return super().plan_values() | {"bump": self.record is not None, "force": self.force is not None}
 
     def test(self) -> str:
         return "false  # an earlier copy may lack later writes"

@@ -80,6 +80,8 @@ class BumpAlongside(StageBump):
 class AdoptCopy(StageBump):
     """Complete StageBump with the copy that `BumpAlongside` has made. It has the same description, and the same result."""
 
+    planned_as = "StageBump"
+
     def act(self) -> str:
         return f"""{IS_RUNNING}
 ! etcd_lives || {{ echo "etcd is running, so the copy of its data was not staged" >&2; return 1; }}

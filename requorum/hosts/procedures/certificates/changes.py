@@ -120,6 +120,7 @@ class SignRequest(ScriptChange):
     request: str
     usages: tuple[str, ...] = ()
     """The extended key usages, in place of those in openssl.cnf."""
+    not_planned = ("request",)
 
     @property
     def _additions(self) -> str:
@@ -165,6 +166,7 @@ class SignWithKey(ScriptChange):
     request: str
     usages: tuple[str, ...] = ()
     """The extended key usages. By default, a certificate without SAN entries is for a client only."""
+    not_planned = ("request",)
 
     @property
     def _config(self) -> str:
@@ -207,6 +209,7 @@ class InstallCertificates(ScriptChange):
     """The directory in which replaced files are saved, under their full paths."""
     keeps_access: tuple[str, ...] = ()
     """The paths whose files keep their owner, mode and ACL, because other programs may read it too."""
+    not_planned = ("proofs",)
 
     def describe(self) -> str:
         paths = ", ".join(dict.fromkeys(quote(path) for _, path in self.files))

@@ -30,5 +30,8 @@ class Defragment(Maintenance):
     def describe(self) -> str:
         return describe_turn(self.turn)
 
+    def plan_values(self) -> dict[str, object]:
+        return {"hands_over": bool(self.turn.successor), "removes_leftover": self.turn.removes_leftover}
+
     def request(self, client: EtcdClient) -> None:
         take_turn(self.turn, client, self.patience)

@@ -85,6 +85,7 @@ class StageRestore(ScriptChange):
     """See `Restore.edits_database`."""
     first_index: int = 0
     """See `Restore.first_index`."""
+    not_planned = ("version", "user", "size", "tool_version", "first_index")
 
     @property
     def seconds(self) -> float:
@@ -102,6 +103,9 @@ class StageRestore(ScriptChange):
         restore = sh(t"{program:raw} snapshot restore {self.snapshot}")
         edit = f"; raise its compacted revision by {self.bump}" if self.edits_database else ""
         return f"{restore} {self._options()} --data-dir {_path(self.staging, Stage.STAGED)}{edit}"
+
+    def plan_values(self) -> dict[str, object]:
+        return super().plan_values() | {"bump": bool(self.bump), "has_etcdutl": capabilities(self.version).has_etcdutl}
 
     def test(self) -> str:
         return sh(t"""[ -d {_path(self.staging, Stage.INSTALLED):raw} ] || [ -d {_path(self.staging, Stage.STARTED):raw} ] ||
@@ -213,6 +217,7 @@ class CommitRestore(ScriptChange):
     staging: str
     members: tuple[Member, ...]
     """The members of the restored cluster, for `--plan`."""
+    not_planned = ("members",)
 
     def describe(self) -> str:
         return f"mv {_path(self.staging, Stage.INSTALLED)} {_path(self.staging, Stage.STARTED)}"

@@ -38,6 +38,8 @@ from requorum.run.verdict import Verdict
 class NeedlessWrite(WriteFile):
     """A write that an approved plan lists, but that a compaction has since made wrong. It leaves the file as it is."""
 
+    planned_as = "WriteFile"
+
     def test(self) -> str:
         return "true"
 
@@ -126,8 +128,9 @@ class Undelete(BaseUndelete[Run], Procedure):
         work = self._work
         if not work.source:
             return [WriteFile(host, work.resume_file, f"{snapshot}\n", is_generated=True)]
-        if f"+++ {work.resume_file}" in self.run.approved_changes:
-            return [NeedlessWrite(host, work.resume_file, f"{snapshot}\n", is_generated=True)]
+        for approved in self.run.approved_changes:
+            if approved.kind == NeedlessWrite.planned_as and approved.values.get("path") == work.resume_file:
+                return [NeedlessWrite(host, work.resume_file, f"{snapshot}\n", is_generated=True)]
         return []
 
     def create_keys(self, host: str) -> list[Change]:

@@ -74,6 +74,7 @@ class BackUpV2(ScriptChange):
     """A snapshot to use instead of the database in `source`, which a running member writes to."""
     lists: str = ""
     """A directory with the lists of keys that were made before the forced start. They move into the backup."""
+    not_planned = ("owner", "version", "running", "serves", "loading", "database", "lists")
 
     def describe(self) -> str:
         directory, to = quote(self.scratch), quote(self.to)

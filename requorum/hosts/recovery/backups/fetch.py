@@ -115,6 +115,7 @@ class _Fetch(FetchTree):
     """A fetch that happens once in a run, whichever thread or process gets to it first, and is journaled."""
 
     complete: Callable[[Shell], bool] = field(kw_only=True, compare=False, repr=False)
+    planned_as = "FetchTree"
 
     def do(self, shell: Shell) -> bool:
         return self.complete(shell)

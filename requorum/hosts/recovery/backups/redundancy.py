@@ -18,8 +18,6 @@ def is_redundant(run: Run, host: str, label: str) -> bool:
     """Return whether a copy stays on its host. If a run may discard any write, all of its copies are fetched."""
     if run.inventory.backup.fetch is not True or label == FINAL_SNAPSHOT:
         return False
-    if any(line.endswith(f"/{host}-{label}.tar.gz") for line in run.approved_changes):
-        return False  # The plans of earlier releases fetch every copy.
     diagnosis = run.current_diagnosis
     has_final_snapshot = diagnosis.verdict in _WITH_FINAL_SNAPSHOT and bool(run.hosts(Role.SURVIVOR))
     if not has_final_snapshot or diagnosis.lacks_login:

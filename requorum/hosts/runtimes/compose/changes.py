@@ -65,6 +65,9 @@ class StopService(StopEtcd):
     def describe(self) -> str:
         return f"docker stop -t {self.patience:g} {quote(self.container)}"
 
+    def plan_values(self) -> dict[str, object]:
+        return super().plan_values() | {"container": self.container}
+
     def test(self) -> str:
         return f"{_FUNCTIONS}is_compose_service_stopped"
 
@@ -140,6 +143,7 @@ class RemoveForce(ScriptChange):
     """Undo `WriteForce`. A forced container that is stopped can then never start again, so an ordinary one replaces it."""
 
     project: Project
+    not_planned = ("project",)
 
     def describe(self) -> str:
         return f"rm -f {FORCE}, and create the container again if it was forced and is stopped"
@@ -170,6 +174,7 @@ class StartService(Start):
     patience: float = 60
     serves: bool = True
     """Wait until etcd has a leader. Otherwise wait only for its process."""
+    not_planned = ("patience", "serves")
 
     def describe(self) -> str:
         return sh(

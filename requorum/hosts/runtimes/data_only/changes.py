@@ -120,6 +120,7 @@ class StartLauncher(Start):
     patience: float = 60
     serves: bool = True
     """Also wait until etcd has a leader."""
+    not_planned = ("stop_command", "patience", "serves")
 
     def describe(self) -> str:
         return self.command
@@ -158,6 +159,7 @@ class WriteFirstWal(ScriptChange):
     member_id: int = field(compare=False, repr=False)
     """A plan cannot know it."""
     cluster_id: int = field(compare=False, repr=False)
+    not_planned = ("owner",)
 
     def describe(self) -> str:
         return sh(t"create the new member's first WAL in {self.wal_dir}")

@@ -200,6 +200,9 @@ class _SaveSettings(WriteFile):
     def describe(self) -> str:
         return f"save the observed settings in {self.path}"
 
+    def plan_values(self) -> dict[str, object]:
+        return {"path": self.path, "mode": self.mode}
+
 
 def _source(facts: HostFacts) -> ObservedSource:
     return cast("ObservedSource", facts.conf.source)

@@ -110,6 +110,7 @@ class StartPod(Start):
     """If false, wait only until the process runs."""
     patience: float = 120
     restarts_quickly: ClassVar[bool] = False
+    not_planned = ("serves", "patience")
 
     def describe(self) -> str:
         return f"mv {PARKED} {MANIFEST}"
@@ -150,6 +151,7 @@ class SaveManifest(ScriptChange):
 
     at: str
     sha256: str
+    not_planned = ("sha256",)
 
     def describe(self) -> str:
         return sh(t"cp -a {self.at} {SAVED_MANIFEST:raw}")
@@ -194,6 +196,7 @@ class AwaitPod(ScriptChange):
 
     The edit may be old, or may have restored the manifest that the node service last saw.
     """
+    not_planned = ("pid", "started", "may_stay")
 
     def describe(self) -> str:
         return f"wait until the edited manifest has replaced process {self.pid}"

@@ -111,6 +111,7 @@ class RunPod(Start):
     serves: bool = True
     """If false, wait only until the process runs."""
     patience: float = 120
+    not_planned = ("serves", "patience")
 
     def describe(self) -> str:
         return f"mv {_PARKED} {_HOME} && systemctl start {self.node}"
@@ -160,6 +161,7 @@ class KeepPodAlive(Change[Remote]):
     change: Maintenance
     tolerated: int
     """How many seconds of failures the probe tolerates."""
+    not_planned = ("tolerated",)
 
     @property
     def _interval(self) -> int:
@@ -169,6 +171,9 @@ class KeepPodAlive(Change[Remote]):
         return (
             f"{self.change.describe()}, with systemctl try-restart {self.node} every {self._interval} s until it ends"
         )
+
+    def plan_values(self) -> dict[str, object]:
+        return super().plan_values() | {"interval": self._interval}
 
     def do(self, remote: Remote) -> bool:
         self.change.request(HostClient(remote, self._protect))
@@ -199,6 +204,7 @@ class SetManifestForce(SetForce):
     """The lines to add."""
     sha256: str = ""
     """The checksum of the manifest that `after_line` refers to."""
+    not_planned = ("after_line", "lines", "sha256")
 
     def describe(self) -> str:
         sign, path = "+" if self.present else "-", KUBEADM.manifest

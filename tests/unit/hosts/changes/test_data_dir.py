@@ -11,7 +11,6 @@ from pathlib import Path
 
 import pytest
 
-from requorum.audit.plan_file import stable_text
 from requorum.hosts import operations
 from requorum.hosts.changes.data_dir import MoveAside, MoveBack
 from requorum.hosts.facts.host import HostFacts
@@ -262,12 +261,6 @@ def test_what_an_earlier_release_moved_aside_comes_back(moved: Moved, is_created
     moved.back()
     assert moved.tree() == moved.found | {str(moved.data / ".hidden"): "new" if is_created_again else "x"}
     assert [path.read_text() for path in moved.after.rglob(".hidden")] == ["x"] * is_created_again
-
-
-def test_a_plan_of_an_earlier_release_covers_the_move() -> None:
-    member, wal = operations.etcd.move_member_aside(facts(0, conf=conf(0, ETCD_WAL_DIR="/log")), "r1")
-    assert stable_text(replace(member, names=()).describe(), ()) == member.describe()
-    assert stable_text(wal.describe(), ()) == wal.describe()
 
 
 @pytest.mark.parametrize("joins", [1, 2])

@@ -13,7 +13,7 @@ import pytest
 from requorum.audit import plan_file
 from requorum.audit.journal.file import Journal
 from requorum.audit.journal.records import ChangeIntended, Planned, PlannedStep, VerdictGiven
-from requorum.audit.plan_file import Basis, Plan, stable_text
+from requorum.audit.plan_file import Basis, Plan, with_placeholders
 from requorum.common import invocation
 from requorum.common.request import Request
 from requorum.hosts.procedures import inspection
@@ -110,7 +110,7 @@ def test_a_plan_does_not_depend_on_the_token(tmp_path: Path) -> None:
         assert restore is not None
         text = f"restore --initial-cluster-token {restore.token} for {restore.cluster_id:x}"
         shown.add(text)
-        stable.add(stable_text(text, placeholders_of(run)))
+        stable.add(with_placeholders(text, placeholders_of(run)))
     assert (len(shown), len(stable)) == (2, 1)
 
 

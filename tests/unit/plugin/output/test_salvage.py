@@ -6,7 +6,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from requorum.audit.plan_file import stable_text
+from requorum.audit.plan_file import with_placeholders
 from requorum.common import invocation
 from requorum.common.decisions import Decisions
 from requorum.common.request import Request
@@ -119,7 +119,9 @@ def test_an_approved_replay_is_not_voided_by_another_file_or_a_larger_bump(tmp_p
     for digit, bump in (("a", 1_000_123), ("b", 1_000_456)):
         run = restoring(tmp_path, replayed=WHOLE, sha256=digit * 64)
         run.diagnosis = run.diagnosis.with_plan(RestorePlan(replace(run.diagnosis.restore, bump=bump)))
-        stable.add(stable_text(f"restore {digit * 64} {digit * 16}.db --bump-revision {bump}", placeholders_of(run)))
+        stable.add(
+            with_placeholders(f"restore {digit * 64} {digit * 16}.db --bump-revision {bump}", placeholders_of(run))
+        )
     assert len(stable) == 1
 
 

@@ -5,6 +5,7 @@ from typing import Any
 
 import pytest
 
+from requorum.audit.journal.records import ChangeValues
 from requorum.audit.plan_file import Basis, PlannedChange
 from requorum.plugin.plans.differences import at_start, in_changes, on_resume
 from requorum.run.loss import JOIN_ROLLBACK_LOSS, NO_LOSS, Loss, Unread
@@ -92,7 +93,19 @@ def test_a_resumed_recovery_may_not_lose_more_whatever_the_wording(planned: Loss
 
 
 def change(step: str, text: str) -> PlannedChange:
-    return PlannedChange("11", "Fence", f"{step}[a]", "a", [text])
+    return PlannedChange("11", "Fence", f"{step}[a]", "a", [text], ChangeValues(text, {}))
+
+
+def test_only_the_changes_whose_values_differ_are_shown() -> None:
+    def step(pid: int, unit: str, kind: str = "Start") -> list[PlannedChange]:
+        return [
+            PlannedChange("42", "Start", "start[a]", "a", [f"wait for {pid}"], ChangeValues("Wait", {})),
+            PlannedChange("42", "Start", "start[a]", "a", ["start etcd"], ChangeValues(kind, {"unit": unit})),
+        ]
+
+    assert in_changes(step(17, "one"), step(18, "one")) == []
+    assert in_changes(step(17, "one"), step(18, "two"))[1:] == ["  planned: (unit: one)", "  now:     (unit: two)"]
+    assert "same descriptions, but other values" in in_changes(step(17, "one"), step(17, "one", "Run"))[1]
 
 
 def test_only_the_step_before_the_marker_may_have_less_to_do() -> None:

@@ -20,13 +20,14 @@ from requorum.hosts.diagnosis.verdict.diagnose import diagnose
 from requorum.hosts.facts.bump import v2_data_command
 from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.facts.marker import Marker, line_of, parse
+from requorum.hosts.procedures.bump.changes import StageBump
 from requorum.hosts.procedures.bump.rules import add_forced_bump
 from requorum.hosts.procedures.restore.preflight import _highest_revision
 from requorum.hosts.recovery.roles import Role
 from requorum.plugin.output import confirm
 from requorum.run.loss import MissingWrites
 from requorum.run.verdict import Verdict
-from runbook.test_stale_members import resumed_survivor
+from runbook.members.test_stale_members import resumed_survivor
 from tests.unit.builders import (
     STOPPED,
     THREE,
@@ -154,9 +155,20 @@ def test_none_from_the_service_logs_needs_neither_a_bump_nor_a_restart(tmp_path:
 )
 def test_auto_does_what_a_stored_plan_has(tmp_path: Path, planned: str, reason: Reason | None) -> None:
     run = decided(tmp_path, inventory(), current(stopped(0)), emptied(1), emptied(2))
-    run.is_bump_approved = PlannedChange("41.7", "Title", "step", name(0), [planned]).is_bump
+    run.approved_plan = "hash"
+    run.approved_changes = (PlannedChange("41.7", "Title", "step", name(0), [planned]).values,)
     run.diagnosis = add_forced_bump(run)
     assert (run.bump.reason, bool(run.bump.task)) == (reason, reason is not None)
+
+
+@pytest.mark.parametrize("record", [DatabaseBump(1, 2, 3), None])
+def test_a_plan_has_a_bump_if_one_of_its_changes_makes_one(tmp_path: Path, record: DatabaseBump | None) -> None:
+    run = decided(tmp_path, inventory(), current(stopped(0)), emptied(1), emptied(2))
+    run.approved_plan = "hash"
+    run.approved_changes = (
+        StageBump(name(0), "/snap", "/wal", "/staging", "/tmp", record, "m0", (), "3.6.0").compared,
+    )
+    assert run.is_bump_approved is (record is not None)
 
 
 def test_true_that_cannot_be_honoured_is_refused(tmp_path: Path) -> None:

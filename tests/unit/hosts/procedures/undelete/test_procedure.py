@@ -8,6 +8,7 @@ from pathlib import Path, PurePosixPath
 
 import pytest
 
+from requorum.audit import plan_legacy
 from requorum.common.request import Request, UndeleteRequest
 from requorum.etcd.api.client import Pair
 from requorum.hosts.changes.etcd_client import HostClient
@@ -84,9 +85,9 @@ def test_a_compaction_neither_voids_a_plan_nor_forgets_the_first_backup(examine:
     [planned] = Undelete(run).remember_backup(*arguments)
     run.current_diagnosis.plan(UndeletePlan).source = "the backup of an interrupted run"
     assert Undelete(run).remember_backup(*arguments) == []
-    run.approved_changes = frozenset(planned.describe().splitlines())
+    run.approved_changes = (planned.compared,)
     [resumed] = Undelete(run).remember_backup(*arguments)
-    assert (resumed.describe(), resumed.test()) == (planned.describe(), "true")
+    assert (resumed.compared, resumed.test()) == (planned.compared, "true")
 
 
 def test_a_key_is_not_taken_for_a_prefix(examine: Examine) -> None:
@@ -186,14 +187,18 @@ def test_owners_come_first_and_the_risk_is_named_if_a_collector_may_run(shop, gi
     assert remedy in dict(undelete.consequences())["Risk"]
 
 
-def test_a_repeat_starts_a_stopped_controller_manager_under_the_same_plan(shop) -> None:
-    planned = [change.describe() for change in shop().create_keys(HEALTHY[0].name)]
-    approved = {"approved_plan": "hash", "approved_changes": frozenset("\n".join(planned).splitlines())}
+@pytest.mark.parametrize("has_values", [True, False], ids=["values", "an earlier release's text"])
+def test_a_repeat_starts_a_stopped_controller_manager_under_the_same_plan(shop, *, has_values: bool) -> None:
+    planned = shop().create_keys(HEALTHY[0].name)
+    values = [change.compared if has_values else plan_legacy.values_of(change.describe()) for change in planned]
+    approved = {"approved_plan": "hash", "approved_changes": tuple(values)}
     assert changes_of(shop(**approved))[:10] == PAUSED
     hosts = [with_clients(HEALTHY[0], state(LOOPBACK).stopped((MANAGER,))), *PLANE[1:]]
     undelete = shop(hosts, now=(DATABASE, PASSWORD), **approved)
     assert undelete.run.acts
-    assert [change.describe() for change in undelete.create_keys(HEALTHY[0].name)] == planned
+    assert [change.compared for change in undelete.create_keys(HEALTHY[0].name)] == [
+        change.compared for change in planned
+    ]
 
 
 def test_a_control_plane_that_waits_for_its_member_is_not_started(shop) -> None:

@@ -35,11 +35,6 @@ def test_the_inventory_can_ask_for_all(run, fetch):
     assert not is_redundant(run, name(1), "data")
 
 
-def test_a_copy_that_the_approved_plan_fetches_is_fetched(run):
-    run.approved_changes = frozenset({f"fetch /backup/etcd-data-<recovery> to backup/{name(0)}-data.tar.gz"})
-    assert [is_redundant(run, name(number), "data") for number in (0, 1)] == [False, True]
-
-
 def test_a_copy_of_unreadable_data_is_fetched(run):
     """Data that `--lost` gives up is not assessed as faulty."""
     damaged = replace(stopped(1), data=DataDir(None, None, "the database cannot be read"))
