@@ -37,12 +37,16 @@ _NOT_APPLICABLE = 5
 """The exit code for a kind of cluster to which the task does not apply. It does not fail the others."""
 
 
+type _Work = Callable[[argparse.Namespace, Inventory], int]
+"""An alias, because a dataclass evaluates its annotations, which would import the lazy `Inventory`."""
+
+
 @dataclass(frozen=True)
 class Task:
     """What a command does for each cluster, and how it shows the result."""
 
     noun: str
-    run: Callable[[argparse.Namespace, Inventory], int]
+    run: _Work
     """Does the work, fills in `args.document`, and returns the exit code."""
     success: str
     """The class of a result with exit code 0."""

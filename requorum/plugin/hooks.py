@@ -10,8 +10,8 @@ from requorum.audit import stdout
 from requorum.common.imports import quick_imports
 from requorum.plugin import alluredir, options, passwords
 from requorum.plugin.plans import simulation as plan_simulation
+lazy import requorum.plugin.fleet.checks  # pytest reads every name of a plugin, which would resolve a `from` import.
 lazy from requorum.plugin import activation, fixtures
-lazy from requorum.plugin.fleet.checks import check_fleet
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
@@ -31,7 +31,7 @@ def pytest_cmdline_main(config: pytest.Config) -> int | None:
         alluredir.take_over(config)
     if not options.is_fleet(config):
         return None
-    return check_fleet(config)
+    return requorum.plugin.fleet.checks.check_fleet(config)
 
 
 def _guard_output(config: pytest.Config) -> None:

@@ -18,7 +18,7 @@ from dataclasses import dataclass
 
 from requorum.common import progress
 from requorum.common.shell import sh, shell_script
-lazy from requorum.remote.channel import Sink
+from requorum.remote.channel import Sink
 
 STALL_SECONDS = 120
 """A deadline for a watched transfer or hash, which has no silent phase."""

@@ -10,12 +10,12 @@ from pathlib import Path
 from types import ModuleType
 
 import pytest
-lazy from _pytest.nodes import Node
+from _pytest.nodes import Node
 
 from requorum.audit.journal.file import SITE_PREFIX
 from requorum.plugin.site import fixtures
-lazy from requorum.plugin.site.directories import Site
-lazy from requorum.plugin.steps.definition import Step
+from requorum.plugin.site.directories import Site
+from requorum.plugin.steps.definition import Step
 
 
 def site_step_id(nodeid: str) -> str:
