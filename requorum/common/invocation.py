@@ -15,7 +15,7 @@ from pathlib import PurePath
 from requorum.common.decisions import UNDECIDED, Decisions
 from requorum.common.options import DECISIONS, MODE_FLAGS, MODES
 from requorum.common.request import COMMAND, KEY_FILE, Request, key_file, program_of
-from requorum.common.shell import sh
+from requorum.common.shell import quote, sh
 
 _current = Request()
 
@@ -148,7 +148,7 @@ def history_command(prefix: str) -> str:
 
 def join(words: Iterable[str]) -> str:
     """Return words for a shell. `printf` produces those that a terminal cannot show, such as a file name in Latin-1."""
-    return " ".join(shlex.quote(word) if word.isprintable() else _as_printf(word) for word in words)
+    return " ".join(quote(word) if word.isprintable() else _as_printf(word) for word in words)
 
 
 def _as_printf(word: str) -> str:

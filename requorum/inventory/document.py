@@ -1,7 +1,6 @@
 """Read an inventory file into YAML nodes that keep their line numbers. No object is ever constructed from a tag."""
 
 import re
-import shlex
 import stat
 from contextlib import suppress
 from pathlib import Path
@@ -18,6 +17,7 @@ from requorum.common.parsing.bounded_yaml import (
 )
 from requorum.common.parsing.text_file import NotTextError, decode_text
 from requorum.common.parsing.utf8 import printable
+from requorum.common.shell import quote
 from requorum.inventory import hints
 from requorum.inventory.host_list import MAX_HOSTS
 from requorum.inventory.problem import InventoryError, InventoryProblem, invisible_advice, password_problem, quoted
@@ -139,7 +139,7 @@ def _has_ansible_groups(root: yaml.MappingNode) -> bool:
 
 
 def _ansible_error(path: Path) -> InventoryError:
-    fix = f"convert it: `requorum init --from-ansible {printable(shlex.quote(str(path)))}`"
+    fix = f"convert it: `requorum init --from-ansible {printable(quote(path))}`"
     return _file_error(path, "a Requorum inventory", "an Ansible inventory", fix)
 
 

@@ -349,19 +349,19 @@ class Instructions:
         moved = [posixpath.join(directory, entry) for entry in _MOVED if entry in server.entries]
         if not moved:
             return [*_stop(server), *preparation]
-        aside = shlex.quote(f"{directory}/db/{ASIDE_PREFIX}{server.next_aside}")
+        aside = f"{directory}/db/{ASIDE_PREFIX}{server.next_aside}"
         backups = self.inventory.backup.directory
-        archive = shlex.quote(f"{backups}/{server.settings.distribution.program}-{server.name}-XXXXXX.tar.gz")
-        copied = shlex.join(["-C", directory, *(entry for entry in _COPIED if entry in server.entries)])
+        archive = f"{backups}/{server.settings.distribution.program}-{server.name}-XXXXXX.tar.gz"
+        copied = ["-C", directory, *(entry for entry in _COPIED if entry in server.entries)]
         return [
-            f"test ! -e {aside}",  # The same commands, pasted again later, must not take away the new data.
+            sh(t"test ! -e {aside}"),  # The same commands, pasted again later, must not take away the new data.
             # The server may have been started since the survey.
             *_stop(server, is_certain=True),
             sh(t"mkdir -p {backups}"),
-            f'tar -chzf "$(mktemp {archive})" {copied}',
+            sh(t'tar -chzf "$(mktemp {archive})" {copied:words}'),
             *preparation,
-            f"mkdir -p -m 700 {aside}",
-            sh(t"mv {moved:words} {aside:raw}"),
+            sh(t"mkdir -p -m 700 {aside}"),
+            sh(t"mv {moved:words} {aside}"),
         ]
 
     def _point(self, server: Server, target: Server, accepted: Sequence[Server] = ()) -> list[str]:
@@ -464,15 +464,14 @@ def _define_reset(server: Server, upload: str, log: str) -> list[str]:
 
 def _run_reset(log: str) -> list[str]:
     """Return the commands that run and remove that unit, and fail unless the restore has succeeded."""
-    log = shlex.quote(log)
     # Ctrl-C or a lost terminal ends only systemctl, so the trap ends the reset.
     cleanup = f"systemctl stop {_RESET_UNIT}; rm {_RESET_UNIT_FILE} {_RESET_SCRIPT}; systemctl daemon-reload"
     return [
-        f": > {log}",
+        sh(t": > {log}"),
         f"(trap '{cleanup}' EXIT; systemctl start {_RESET_UNIT} || true)",
-        f"tail -n 3 {log}",
+        sh(t"tail -n 3 {log}"),
         # An interrupted reset exits with 0 too.
-        sh(t"grep -qF {RESET_DONE} {log:raw}"),
+        sh(t"grep -qF {RESET_DONE} {log}"),
     ]
 
 
@@ -499,8 +498,8 @@ def _stop(server: Server, *, is_certain: bool = False) -> list[str]:
     commands = [f"systemctl stop {server.settings.unit}"]
     # RKE2's etcd is a static pod, which keeps running after the unit has stopped.
     if server.settings.distribution.has_etcd_pod:
-        pattern = shlex.quote(f"^etcd --config-file={server.settings.server_dir}/db/etcd/config")
-        commands.append(shlex.join(["timeout", "60", "sh", "-c", f"while pkill -f {pattern}; do sleep 1; done"]))
+        pattern = f"^etcd --config-file={server.settings.server_dir}/db/etcd/config"
+        commands.append(shlex.join(["timeout", "60", "sh", "-c", sh(t"while pkill -f {pattern}; do sleep 1; done")]))
     return commands
 
 
@@ -509,15 +508,15 @@ def _configure(server: Server, name: str, value: str) -> list[str]:
     settings = server.settings
     directory = f"{settings.config_file}.d"
     # The last file in alphabetical order wins.
-    file = shlex.quote(f"{directory}/{max('zz', settings.last_drop_in)}-requorum-{name}.yaml")
+    file = f"{directory}/{max('zz', settings.last_drop_in)}-requorum-{name}.yaml"
     # Without the plus sign, this would replace the user's other arguments for etcd.
     line = f'etcd-arg+: ["{QUOTA}={value}"]' if name == QUOTA else f"{name}: {value}"
     if name not in settings.fixed_by_flag:
-        return [sh(t"mkdir -p {directory}"), sh(t"echo {line} > {file:raw}")]
+        return [sh(t"mkdir -p {directory}"), sh(t"echo {line} > {file}")]
     if name != "server":  # The server keeps needing this value.
         return _edit_flag(server, name, value)
     former = FORMER_FLAG + (settings.former_join_url or settings.fixed_by_flag[name])
-    write = sh(t"printf '%s\\n' {[line, former]:words} > {file:raw}")
+    write = sh(t"printf '%s\\n' {line} {former} > {file}")
     return [sh(t"mkdir -p {directory}"), write, *_edit_flag(server, name, value)]
 
 

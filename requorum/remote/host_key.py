@@ -250,13 +250,14 @@ def _untrusted(endpoint: Endpoint, key: paramiko.PKey, known: KnownKeys, shown: 
             found=f"{shown} is not known{hint}{note}",
             advice=f"{compare}\n{trust}",
         )
+    forget = sh(t"ssh-keygen -R {known.name} -f {entry.file:raw}")
     return ChangedHostKeyError(
         endpoint.host,
         expected=f"the {kind} key known for {known.name} from {entry.file} line {entry.line}",
         found=f"{shown} differs from the known key {fingerprint(entry.blob)}{note}",
-        advice=sh(
-            t"The host may have been reinstalled, or its address may now belong to another machine.\n"
-            t"Otherwise the connection may be intercepted.\n"
-            t"{compare:raw}\nssh-keygen -R {known.name} -f {entry.file:raw} && {trust:raw}"
+        advice=(
+            "The host may have been reinstalled, or its address may now belong to another machine.\n"
+            "Otherwise the connection may be intercepted.\n"
+            f"{compare}\n{forget} && {trust}"
         ),
     )

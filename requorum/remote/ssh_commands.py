@@ -29,16 +29,15 @@ def archive_commands(host: Host, operands: Sequence[str], archive: str) -> list[
 
     `operands` are those of `tar`, and `archive` is a file name.
     """
-    file = shlex.quote(archive)
     send = shlex.join(["tar", "-chzf", "-", *operands])
     commands = []
     if uses_sudo(host):
         # sudo may need a terminal for its password, and may record its output. So the data takes a file instead.
-        pack = sh(t"umask 077 && touch {file:raw} && {['sudo', 'tar', '-chzf', archive, *operands]:words}")
+        pack = sh(t"umask 077 && touch {archive} && sudo tar -chzf {archive} {operands:words}")
         if host.is_local:
             return [f"({pack})"]
         commands.append(shlex.join(["ssh", "-t", *ssh_options(host), host.name, pack]))
-        send = f"cat {file} && rm {file}"
+        send = sh(t"cat {archive} && rm {archive}")
     if not host.is_local:
         send = shlex.join(["ssh", *ssh_options(host), host.name, send])
-    return [*commands, f"(umask 077 && {send} > {file})"]
+    return [*commands, sh(t"(umask 077 && {send:raw} > {archive})")]

@@ -7,6 +7,7 @@ from contextlib import ExitStack, closing
 from requorum.cli.init.draft import Draft
 from requorum.cli.init.probe import Probe
 from requorum.common import invocation
+from requorum.common.shell import quote
 from requorum.hosts.survey.discovery.discover import Hints
 from requorum.hosts.survey.questions import Questions, collect_questions
 from requorum.hosts.survey.surveyor import Surveyor
@@ -49,7 +50,7 @@ def _render_command(suggested: Mapping[str, Launching], addresses: Mapping[str, 
         for setting, value in answer.settings.items():
             options.append(shlex.join(["--setting", f"{setting}={value}"]))
         if any(options):
-            words += ["--on", shlex.quote(addresses[name]), *options]
+            words += ["--on", quote(addresses[name]), *options]
     return invocation.subcommand(" ".join(filter(None, words)))
 
 

@@ -4,12 +4,12 @@ An edit changes the given variables only. Its result is parsed again to verify t
 """
 
 import re
-import shlex
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass
 from enum import Enum
 from functools import lru_cache
 
+from requorum.common import shell
 from requorum.common.parsing.errors import FileContentError
 from requorum.common.parsing.secrets import redact_assignment
 from requorum.common.parsing.shell_words import ShellCommand, ShellSyntaxError, commands, read_word
@@ -133,7 +133,9 @@ def quote(value: str, dialect: Dialect) -> str:
     """Return a value as it is written after the equals sign. Docker has no quoting."""
     if dialect is Dialect.DOCKER or PLAIN.fullmatch(value):
         return value
-    return shlex.quote(value) if dialect is Dialect.SHELL else '"' + re.sub(r'(["\\`$])', r"\\\1", value) + '"'
+    if dialect is Dialect.SHELL:
+        return shell.quote(value)
+    return '"' + re.sub(r'(["\\`$])', r"\\\1", value) + '"'
 
 
 def _candidates(text: str, assigned: Mapping[str, Assignment], key: str, value: str, dialect: Dialect) -> Iterator[str]:

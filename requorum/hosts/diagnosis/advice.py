@@ -16,9 +16,9 @@ Each returns whole sentences, with every command on a line of its own. The comma
 
 import posixpath
 from collections.abc import Iterable, Mapping
-from shlex import quote
 
 from requorum.common import invocation
+from requorum.common.shell import quote, sh
 from requorum.common.wording import RERUN, command, lines
 from requorum.etcd.api.responses import Member
 from requorum.etcd.config.model import FORCE_FLAG, EtcdConfig
@@ -211,27 +211,27 @@ def _describe_new_container(facts: HostFacts, launcher: Launcher, name: str, cha
     The new container is created first, because a stop may delete an anonymous volume that no other one uses.
     """
     engine = launcher.engine
-    current = quote(name)
-    new = quote(f"{name}-new")
-    old = quote(f"{name}-old-{facts.machine.time:%Y%m%d-%H%M%S}")
+    new = f"{name}-new"
+    old = f"{name}-old-{facts.machine.time:%Y%m%d-%H%M%S}"
+    create = sh(t"{engine:raw} create --name {new} --volumes-from {name}")
     # The first command fails if the new container does not exist, so that the old one is not stopped too early.
-    swap = [f"{engine} inspect -f '{{{{.Name}}}}' {new}", launcher.stop]
+    swap = [sh(t"{engine:raw} inspect -f '{{{{.Name}}}}' {new}"), launcher.stop]
     note = ""
     if launcher.restart_policy not in ("", "no"):  # Otherwise the engine may start both after a reboot.
-        swap.insert(1, f"{engine} update --restart=no {current}")
+        swap.insert(1, sh(t"{engine:raw} update --restart=no {name}"))
         if engine == "podman":
             note = (
                 "`podman update --restart` needs Podman 5.1. With an older one, leave that part out, and afterwards run "
-                f"`podman rm {old}`, so that a reboot cannot start both."
+                f"`podman rm {quote(old)}`, so that a reboot cannot start both."
             )
     if not launcher.is_lost_on_stop:  # With --rm, the stop has already removed the old container.
-        swap.append(f"{engine} rename {current} {old}")
-    swap.append(f"{engine} rename {new} {current}")
+        swap.append(sh(t"{engine:raw} rename {name} {old}"))
+    swap.append(sh(t"{engine:raw} rename {new} {name}"))
     if facts.api.is_healthy:
         swap.append(launcher.start)
     return lines(
         f"Create a second container from the command that created {name}. In that command, {change}. "
-        f"Replace `{engine} run` with `{engine} create --name {new} --volumes-from {current}`, "
+        f"Replace `{engine} run` with `{create}`, "
         "and leave out -d, --rm, the old name and the volumes. Keep the same image.",
         "Then put it in the place of the old container:",
         command(_chain(*swap)),
@@ -257,10 +257,10 @@ def _stop_and_reload_command(facts: HostFacts, launcher: Launcher) -> str:
     reload = kind.stop_and_reload_command(launcher)
     if facts.unit.fenced or not kind.starts_on_reload:
         return reload
-    directory = quote(facts.conf.data_dir)
-    fence = f"{directory}/{FENCE_NAME}"
-    owner = quote(facts.advisor.owner(facts) or "root")
-    create = "" if facts.machine.data_exists else f"install -d -m 700 -o {owner} {directory}"
+    directory = facts.conf.data_dir
+    fence = sh(t"{directory}/{FENCE_NAME:raw}")
+    owner = facts.advisor.owner(facts) or "root"
+    create = "" if facts.machine.data_exists else sh(t"install -d -m 700 -o {owner} {directory}")
     return _chain(create, f"touch {fence}", reload, f"rm {fence}")
 
 

@@ -1,7 +1,6 @@
 """The commands and phrases that the advice about hosts shares."""
 
 import posixpath
-import shlex
 from collections.abc import Iterable
 
 from requorum.common import invocation
@@ -23,7 +22,7 @@ def etcdctl(conf: EtcdConfig, arguments: str, path: str = "") -> str:
     """
     # A peer certificate is valid for client authentication, which a server certificate need not be.
     prefix = "peer-" if conf.get("peer-cert-file") else ""
-    program = f"ETCDCTL_API=3 {shlex.quote(path) if path else _etcdctl_path(conf)}"
+    program = sh(t"ETCDCTL_API=3 {path or _etcdctl_path(conf)}")
     path_of = conf.file
     if conf.launch and conf.is_unpublished:  # The client port can be reached only inside the container.
         program = sh(t"docker exec -e ETCDCTL_API=3 {conf.launch.container} etcdctl")
@@ -45,7 +44,7 @@ def _etcdctl_path(conf: EtcdConfig) -> str:
     directory = posixpath.dirname(conf.launch.executable)
     if not directory or directory in _SEARCHED:
         return "etcdctl"
-    return shlex.quote(f"{directory}/etcdctl")
+    return f"{directory}/etcdctl"
 
 
 def read_only_advice(mounts: Iterable[str]) -> str:

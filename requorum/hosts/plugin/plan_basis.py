@@ -1,9 +1,9 @@
 """Describe the state of the hosts on which a plan depends."""
 
-import shlex
 from collections.abc import Iterable
 
 from requorum.audit.plan_file import Basis
+from requorum.common.shell import sh
 from requorum.hosts.diagnosis.marker import member_lines
 from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.procedures.registry import Procedures
@@ -58,8 +58,8 @@ def _cluster_id(facts: HostFacts) -> str:
 
 def _final_snapshots(run: Run, host: str) -> list[str]:
     """Return the names of the snapshots that recoveries have saved as their last backup. They outlast the markers."""
-    directory = shlex.quote(str(run.inventory.backup.directory))
-    command = f"cd {directory} 2>/dev/null && ls -d etcd-snapshot-after-* 2>/dev/null; true"
+    directory = run.inventory.backup.directory
+    command = sh(t"cd {directory} 2>/dev/null && ls -d etcd-snapshot-after-* 2>/dev/null; true")
     return run.remotes[host].run(command).stdout.split()
 
 

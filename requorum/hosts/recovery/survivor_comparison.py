@@ -1,7 +1,6 @@
 """Compare the survivor's data after a forced start or a revision bump with its data before. Changes nothing."""
 
 import re
-import shlex
 from collections.abc import Callable, Sequence
 from dataclasses import replace
 from typing import Literal, TypeVar
@@ -135,8 +134,9 @@ def find_in_last_copy(cluster: Cluster, kind: Literal["data", "v2"], file: str, 
     """
     paths = cluster.backup
     remote = cluster.run.remotes[host or cluster.survivor.name]
-    directory, glob = shlex.quote(str(paths.directory)), sh(t"etcd-{kind:raw}-*{paths.recovery}/{file:raw}")
-    listing = remote.run(harmless(f"cd {directory} && ls -d {glob} 2>/dev/null || true"), seconds=30)
+    glob = sh(t"etcd-{kind:raw}-*{paths.recovery}/{file:raw}")
+    command = sh(t"cd {paths.directory} && ls -d {glob:raw} 2>/dev/null || true")
+    listing = remote.run(harmless(command), seconds=30)
     pattern = re.compile(rf"etcd-{kind}-(?:(\d+)\.(\d+)-)?{re.escape(paths.recovery)}/{file}")
     copies = [match for line in listing.stdout.splitlines() if (match := pattern.fullmatch(line.strip()))]
     last = max(copies, key=lambda match: (int(match[1] or 0), int(match[2] or 0)), default=None)  # by term and index

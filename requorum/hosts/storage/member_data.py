@@ -1,7 +1,6 @@
 """Read a member's WAL and database from the control node. Neither has to fit in memory."""
 
 import os
-import shlex
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, replace
@@ -292,9 +291,10 @@ def fetch_database(remote: Remote, path: str, directory: Path, *, is_serving: bo
     A member that serves is asked for a snapshot, which takes no room on its host. Only the checksum shows that it is complete.
     Raises RemoteError, and DataError if what arrived cannot be decompressed.
     """
-    image, quoted = directory / "db", shlex.quote(path)
-    functions, send = (_SNAPSHOT, "snapshot") if is_serving else ("", f"send < {quoted}")
-    script = f'{transfer.SEND}{functions}\nrq_watch_read "Fetch the database" "$(stat -Lc %s {quoted})" {send}'
+    image = directory / "db"
+    functions, send = (_SNAPSHOT, "snapshot") if is_serving else ("", sh(t"send < {path}"))
+    read = sh(t'rq_watch_read "Fetch the database" "$(stat -Lc %s {path})" {send:raw}')
+    script = f"{transfer.SEND}{functions}\n{read}"
     remote.fetch(with_watch(script), image, seconds=wal_cache.STALL_SECONDS, size=BULK_BYTES)
     try:
         transfer.decode(image)

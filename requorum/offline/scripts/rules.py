@@ -9,7 +9,6 @@ import posixpath
 from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass
 from pathlib import PurePosixPath
-from shlex import quote
 
 from requorum.common.parsing.backup_names import ASIDE_PREFIX
 from requorum.common.problems import Problem
@@ -117,11 +116,11 @@ def describe(host: str, danger: Danger, data_dir: str, launcher: str) -> Problem
     place = f"Line {removal.line} of {removal.script}" if removal.script else "The command"
     summary = f"{place} ({launcher}) can remove files in {data_dir}: `{removal.command}`."
     if danger.marker:
-        marker = quote(f"{data_dir}/{danger.marker}")
+        marker = f"{data_dir}/{danger.marker}"
         summary += f" It may do so while {danger.marker} is missing there, and would delete the recovered data."
         remedy = sh(
             t"If that file only marks a member that has been set up, create it and rerun. Otherwise, disable that line.\n"
-            t"  touch {marker:raw} && chown --reference={data_dir} {marker:raw}"
+            t"  touch {marker} && chown --reference={data_dir} {marker}"
         )
         return Problem(CODE, host, summary, remedy)
     summary += " A recovery could trigger that, because its fence is a file there, at which etcd exits with an error."

@@ -2,11 +2,11 @@
 
 import base64
 import re
-import shlex
 from collections.abc import Generator
 from contextlib import suppress
 from typing import Protocol
 
+from requorum.common.shell import sh
 from requorum.etcd.storage.backend import Db, Value, read_db, serve
 from requorum.etcd.storage.bolt_reader import Range
 from requorum.etcd.storage.errors import ConcurrentWriteError, DataError
@@ -78,9 +78,8 @@ def _fetch(remote: FileHost, path: str, wanted: list[Range]) -> list[bytes]:
     """Return these ranges of a file. A block is short only where the file ends."""
     # Without `fullblock`, the dd of uutils drops the rest of a block that a pipe does not take at once.
     flags = "iflag=skip_bytes,count_bytes,fullblock bs=64K status=none"
-    quoted = shlex.quote(path)
-    lines = [f"dd if={quoted} skip={at} count={size} {flags} | base64 -w0; echo" for at, size in wanted]
-    script = "\n".join(["set -e -o pipefail", *lines, f"stat -L -c size=%s {quoted} >&2 || true"])
+    lines = [sh(t"dd if={path} skip={at} count={size} {flags:raw} | base64 -w0; echo") for at, size in wanted]
+    script = "\n".join(["set -e -o pipefail", *lines, sh(t"stat -L -c size=%s {path} >&2 || true")])
     result = remote.run(script, seconds=60, clients_data=True)
     errors = _SIZE.sub("", result.stderr).strip()
     if result.exit == 1 and (_FILE_ERROR.search(errors) or has_disk_error(errors)):

@@ -1,12 +1,11 @@
 """Find what listens on a host's TCP ports, and whether the members on hosts that are unreachable over SSH still listen."""
 
 import re
-import shlex
 from collections.abc import Iterable
 from typing import NamedTuple
 from urllib.parse import urlsplit
 
-from requorum.common.shell import shell_script
+from requorum.common.shell import call, sh, shell_script
 from requorum.remote.probes.names import NAMES
 
 SECONDS = 2
@@ -20,8 +19,8 @@ def command(urls: Iterable[str], seconds: float = SECONDS) -> str:
         parts = urlsplit(url)
         if not parts.scheme.startswith("http"):  # a Unix socket cannot be reached from another host
             continue
-        at = shlex.join((str(parts.hostname), str(parts.port)))
-        lines.append(f"{{ dial {seconds:g} {at} 2>/dev/null && echo {shlex.quote(url)}; }} &")
+        dial = call("dial", f"{seconds:g}", str(parts.hostname), str(parts.port))
+        lines.append(sh(t"{{ {dial:raw} 2>/dev/null && echo {url}; }} &"))
     return "\n".join([*lines, "wait"])
 
 

@@ -1,6 +1,5 @@
 """Flannel as a `Platform`."""
 
-import shlex
 from typing import ClassVar
 
 from requorum.common.shell import sh
@@ -58,11 +57,12 @@ def _describe_lost_network(flannel: Flannel) -> str:
     conf = flannel.config
     files = (("--cacert", conf.ca), ("--cert", conf.certificate), ("--key", conf.key))
     tls = "".join(sh(t" {flag:raw} {path}") for flag, path in files if path)
-    url = shlex.quote(f"{conf.urls[0].rstrip('/')}/v2/keys{conf.prefix}/config")
+    url = f"{conf.urls[0].rstrip('/')}/v2/keys{conf.prefix}/config"
+    write = sh(t"curl{tls:raw} -X PUT {url} --data-urlencode value@network.json")
     return (
         "Flannel's network and leases were in the v2 store, which a snapshot does not contain. flanneld cannot start "
         f"without the network. Write it again with its original backend; FLANNEL_NETWORK in {SUBNET} has the range:\n"
-        f"  curl{tls} -X PUT {url} --data-urlencode value@network.json\n"
+        f"  {write}\n"
         f"Then restart flanneld on every node, one at a time:\n  {RESTART}\n"
         f"If FLANNEL_SUBNET in {SUBNET} changes on a node, restart Docker there too."
     )

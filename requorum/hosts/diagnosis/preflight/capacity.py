@@ -5,10 +5,10 @@ even after a restart. `hosts.procedures.quota` repairs that.
 """
 
 import re
-from shlex import quote
 
 from requorum.common import invocation
 from requorum.common.problems import Problem
+from requorum.common.shell import sh
 from requorum.common.wording import command, lines
 from requorum.etcd.alarms import NOSPACE
 from requorum.etcd.config.model import EtcdConfig
@@ -169,14 +169,16 @@ def _nested_mount(facts: HostFacts, path: str) -> Problem:
                 f"Then run:\n  {reload}" if reload else "",
             ),
         )
-    quoted = quote(path)
+    unmount = sh(t"umount {path}")
     if _is_unrelated_mount(facts, path):
         return Problem(
             "data-nested-mount",
             facts.name,
             f"A file system without etcd data is mounted at {path}, inside the data directory. It cannot be moved aside.",
-            f"Unmount it. You can mount it elsewhere, or in the same place after this host has joined.\n  umount {quoted}",
+            f"Unmount it. You can mount it elsewhere, or in the same place after this host has joined.\n  {unmount}",
         )
+    copy = sh(t"mkdir {path}.copy && cp -aT {path} {path}.copy")
+    swap = sh(t"mv -T {path} {path}.below && mv -T {path}.copy {path}")
     alternative = (
         f"To keep using that disk instead, mount it at {conf.data_dir} with its contents in a directory `member`.\n"
     )
@@ -188,8 +190,7 @@ def _nested_mount(facts: HostFacts, path: str) -> Problem:
         lines(
             stop,
             "Replace the mount with a copy of its contents:\n"
-            f"  mkdir {quoted}.copy && cp -aT {quoted} {quoted}.copy && umount {quoted} && "
-            f"mv -T {quoted} {quoted}.below && mv -T {quoted}.copy {quoted}\n"
+            f"  {copy} && {unmount} && {swap}\n"
             f"{alternative if path.endswith('/member') else ''}"
             "Then remove its line from /etc/fstab and run:\n"
             "  systemctl daemon-reload",

@@ -5,7 +5,6 @@ Requorum would fence only one of them. The project's files decide, because a fai
 
 import json
 import re
-import shlex
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from urllib.parse import urlsplit
@@ -161,14 +160,14 @@ def _refusal(host: str, project: Project, services: Mapping[str, Created]) -> Pr
     ]
     has_placeholder = False
     for service, created in services.items():
-        copy = shlex.quote(f"etcd-copies/{service}")
+        copy = f"etcd-copies/{service}"
         if data_dir := find_data_dir(created):
-            commands.append(sh(t"  cp -aT {data_dir} {copy:raw}"))
+            commands.append(sh(t"  cp -aT {data_dir} {copy}"))
             continue
         inner = find_inner_data_dir(created)
         has_placeholder |= not inner
-        source = shlex.quote(f"{service}:{inner or 'DATA_DIR'}")
-        commands.append(f"  docker compose {project.options()} cp {source} {copy}")
+        source = f"{service}:{inner or 'DATA_DIR'}"
+        commands.append(sh(t"  docker compose {project.options():raw} cp {source} {copy}"))
     remedy = [
         advise_while_serving(),
         "If quorum is lost for good, stop all members and copy their data. "

@@ -6,7 +6,6 @@ Compose's output and its errors may contain the secrets of any service, so neith
 import hashlib
 import json
 import re
-import shlex
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 
@@ -126,14 +125,15 @@ def _refuse_portainer(host: str, project: Project, files: Files) -> None:
     _require_read(host, files, paths)
     if project.files and all(path in files.texts for path in paths):
         return
-    directory = shlex.quote(project.directory)
+    directory = project.directory
+    copy = sh(t"mkdir -p {directory} && docker cp portainer:{directory}/. {directory}")
     summary = (
         f"The Compose project {project.name} is a stack of Portainer. Its files are in {project.directory} inside "
         "Portainer's container, and Requorum needs them on the host."
     )
     remedy = (
         "Copy them to the same path on this host. If Portainer's container runs here and is named portainer, run:\n"
-        f"  mkdir -p {directory} && docker cp portainer:{directory}/. {directory}\n"
+        f"  {copy}\n"
     )
     if not project.files:
         remedy += (
@@ -224,12 +224,13 @@ def not_applied(host: str, source: ComposeSource, differences: Iterable[Differen
     summary = f"Re-creating the container {source.rendered.container} would change {changes}."
     env_file = (f"{project.directory}/.env", *project.env_files)[-1]
     how = "on one host at a time" if starts else "which leaves etcd stopped, and rerun before you go on to another host"
-    remedy = sh(
-        t"If the container is right, correct {' or '.join(project.files):raw}. Write out a path that begins with `~`, and "
-        t"add the variables that came from your shell to {env_file:raw}.\n"
-        t"If the files are right, re-create the container, {how:raw}:\n"
-        t"  docker compose {project.options():raw} up {'-d' if starts else '--no-start':raw} --no-deps --force-recreate "
-        t"{project.service}"
+    start = "-d" if starts else "--no-start"
+    recreate = sh(t"docker compose {project.options():raw} up {start} --no-deps --force-recreate {project.service}")
+    remedy = (
+        f"If the container is right, correct {' or '.join(project.files)}. Write out a path that begins with `~`, and "
+        f"add the variables that came from your shell to {env_file}.\n"
+        f"If the files are right, re-create the container, {how}:\n"
+        f"  {recreate}"
     )
     return Problem("settings-not-applied", host, summary, remedy)
 

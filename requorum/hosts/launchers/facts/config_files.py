@@ -1,10 +1,9 @@
 """Read the files that carry a member's settings, byte for byte."""
 
-import shlex
 from collections.abc import Iterable
 
 from requorum.common.parsing.file_secrets import redact_file
-from requorum.common.shell import sh
+from requorum.common.shell import quote, sh
 from requorum.etcd.config.model import ConfigSource
 from requorum.hosts.launchers.containers.pod_profile import KUBEADM
 from requorum.remote.probes.files import PRINT_CONTENT, parse_files
@@ -18,7 +17,7 @@ def location(path: str) -> str:
     to that directory would start etcd.
     """
     if path != KUBEADM.manifest:
-        return shlex.quote(path)
+        return quote(path)
     return f'"$(for at in {" ".join(KUBEADM.places)} {path}; do [ ! -f $at ] || break; done; echo $at)"'
 
 

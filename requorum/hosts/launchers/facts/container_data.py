@@ -7,10 +7,9 @@ import posixpath
 from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import PurePosixPath
-from shlex import quote
 
 from requorum.common.problems import Problem
-from requorum.common.shell import sh
+from requorum.common.shell import quote, sh
 from requorum.etcd.config.compose.project import Created
 from requorum.etcd.config.compose.source import ComposeSource
 from requorum.etcd.config.model import EtcdConfig, host_path
@@ -119,7 +118,6 @@ def data_in_container(
 def data_in_plain_container(host: str, container: Container, path: str) -> Problem:
     """Return the same problem for a container that has no definition, and that only the operator can create again."""
     engine = container.engine
-    name = quote(container.name)
     summary = f"The container {container.name} keeps etcd's data in {path}, which is in no bind mount or named volume."
     remedy = "Do not stop or remove the container, because that may delete the data. "
     if _is_in_memory(path, container.created):
@@ -128,14 +126,15 @@ def data_in_plain_container(host: str, container: Container, path: str) -> Probl
             f"the container with a volume at {path}, and rerun. If no member has data then, add `--restore SNAPSHOT`."
         )
         return Problem("data-in-container", host, summary, remedy)
-    pause = f"{engine} pause {name} && " if container.status == "running" else ""
+    pause = sh(t"{engine:raw} pause {container.name} && ") if container.status == "running" else ""
     if pause:
         remedy += "A paused member does not vote. If the quorum needs it, the cluster is down until it runs again. "
-    remedy += sh(
-        t"On one host at a time, copy the data to a new DIRECTORY while etcd is paused or stopped:\n"
-        t"  mkdir -m 700 DIRECTORY && {pause:raw}{engine:raw} cp {name:raw}:{path}/. - | tar -x --numeric-owner -C DIRECTORY\n"
-        t"Check that the copy is complete. Do not let this etcd run again, because the copy would lack its later writes. "
-        t"Replace the container by one with the same settings and `-v DIRECTORY:{path:raw}`, and rerun."
+    copy = sh(t"{engine:raw} cp {container.name}:{path}/. - | tar -x --numeric-owner -C DIRECTORY")
+    remedy += (
+        "On one host at a time, copy the data to a new DIRECTORY while etcd is paused or stopped:\n"
+        f"  mkdir -m 700 DIRECTORY && {pause}{copy}\n"
+        "Check that the copy is complete. Do not let this etcd run again, because the copy would lack its later writes. "
+        f"Replace the container by one with the same settings and `-v DIRECTORY:{path}`, and rerun."
     )
     return Problem("data-in-container", host, summary, remedy)
 
@@ -146,8 +145,8 @@ def _is_in_memory(path: str, created: Created) -> bool:
 
 def _advise_move(source: ComposeSource, unmounted: Sequence[Unmounted]) -> str:
     compose = f"docker compose {source.project.options()}"
-    service = quote(source.project.service)
-    container = quote(source.rendered.container)
+    service = source.project.service
+    container = source.rendered.container
     mounts = []
     checks = []
     copies = []
@@ -156,24 +155,24 @@ def _advise_move(source: ComposeSource, unmounted: Sequence[Unmounted]) -> str:
         mounts.append(f"`{directory.placeholder}:{target}`")
         checks.append(
             sh(
-                t"{compose:raw} config {service:raw} | grep -xA1 ' *source: {directory.placeholder:raw}' | "
+                t"{compose:raw} config {service} | grep -xA1 ' *source: {directory.placeholder:raw}' | "
                 t"grep -qx {f' *target: {target}'}"
             )
         )
         # Only an archive keeps the files' owner. `mv -T` replaces an empty directory, and no other.
         copies.append(
             sh(
-                t"docker cp {container:raw}:{directory.path}/. - | "
+                t"docker cp {container}:{directory.path}/. - | "
                 t'(to=\'{directory.placeholder:raw}\' && mkdir -p "$to" && copy=$(mktemp -d "$to.XXXXXX") && '
                 t'tar -x --numeric-owner -C "$copy" && mv -T "$copy" "$to") && [ "${{PIPESTATUS[0]}}" = 0 ]'
             )
         )
-    commands = [*checks, f"docker stop {container}", *copies, f"{compose} up -d --no-deps {service}"]
+    commands = [*checks, sh(t"docker stop {container}"), *copies, sh(t"{compose:raw} up -d --no-deps {service}")]
     placeholders = " and ".join(directory.placeholder for directory in unmounted)
     return (
         "Do not remove the container or run `docker compose up` yet. Move the data to the host, on one host at a time.\n"
         f"For {placeholders}, choose the absolute path of a new or empty directory, without a final slash. "
         f"Add {' and '.join(mounts)} to the service's volumes in {source.project.files[-1]}, and change nothing else.\n"
         "Then run these lines together in Bash, as root. They do nothing if that mount is missing. "
-        f"If the copy fails, `docker start {container}` starts etcd as it was.\n  " + " &&\n  ".join(commands)
+        f"If the copy fails, `docker start {quote(container)}` starts etcd as it was.\n  " + " &&\n  ".join(commands)
     )

@@ -259,8 +259,8 @@ def scripts_command(container: Container) -> str:
             continue
         folders = (container.created.directory or "/", *(() if "/" in word else ("/usr/local/bin", "/usr/bin")))
         for path in (posixpath.normpath(posixpath.join(folder, word)) for folder in folders):
-            source = shlex.quote(f"{container.id}:{path}")
-            read = f"timeout -k 1 10 {copy} {source} - 2>/dev/null | head -c 262144"
+            source = f"{container.id}:{path}"
+            read = sh(t"timeout -k 1 10 {copy:raw} {source} - 2>/dev/null | head -c 262144")
             checks.append(sh(t"! grep -aqE '^[^#]*{_CHANGE:raw}' < <({read:raw}) || echo {path}"))
     guard = (ENGINE, "docker_is_up || exit 0") if container.engine == "docker" else ()
     return "\n".join(("#: read the entry script", *guard, *checks)) if checks else ""

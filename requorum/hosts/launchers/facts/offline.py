@@ -62,11 +62,12 @@ def advise_by_hand(*paths: str, replace: str = REPLACE_MEMBER, restore: str = RE
 
 def advise_talos(address: str) -> str:
     """Return the advice for a host without SSH. Talos has none, so it cannot be recognized."""
-    return sh(
-        t"If the host runs Talos, which has no SSH, see {DISTRIBUTIONS_GUIDE:raw}. If the cluster has quorum, replace only the "
-        t"failed nodes. If quorum is lost for good, make a snapshot from a copy of the data:\n"
-        t"  talosctl -n {address} copy /var/lib/etcd etcd-data\n"
-        t"  {salvage_command('etcd-data'):raw} --bump"
+    copy = sh(t"talosctl -n {address} copy /var/lib/etcd etcd-data")
+    return (
+        f"If the host runs Talos, which has no SSH, see {DISTRIBUTIONS_GUIDE}. If the cluster has quorum, replace only the "
+        "failed nodes. If quorum is lost for good, make a snapshot from a copy of the data:\n"
+        f"  {copy}\n"
+        f"  {salvage_command('etcd-data')} --bump"
     )
 
 

@@ -4,7 +4,6 @@ A unit is chosen only if the choice is clear. Picking the wrong one would stop, 
 """
 
 import re
-import shlex
 from collections.abc import Collection, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
@@ -13,7 +12,7 @@ from functools import partial
 from requorum.common.decisions import Decisions
 from requorum.common.parsing.env_file import Dialect
 from requorum.common.problems import Evidence, Problem
-from requorum.common.shell import sh, shell_script
+from requorum.common.shell import quote, sh, shell_script
 from requorum.etcd.config import env_file
 from requorum.etcd.config.command import UnfollowedError
 from requorum.etcd.config.compose.project import Project
@@ -564,7 +563,7 @@ def _without_manifest(host: str, discovered: Discovered) -> DiscoveryError:
         is_clear = len(moved) == 1 and "/kubeadm-backup-" not in moved[0]
         remedy = (
             "Move the one that was last in use to where Requorum finds it. Those in kubeadm-backup-* are from before an "
-            f"upgrade, and name an older image.\n  mv {shlex.quote(moved[0]) if is_clear else 'FILE'} {to}"
+            f"upgrade, and name an older image.\n  mv {quote(moved[0]) if is_clear else 'FILE'} {to}"
         )
     else:
         remedy = (

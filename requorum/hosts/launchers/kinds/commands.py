@@ -1,6 +1,5 @@
 """The inventory's `start_command` and `stop_command`, which may be anything."""
 
-import shlex
 from dataclasses import replace
 
 from requorum.common.shell import sh
@@ -32,8 +31,7 @@ class OperatorsCommands(LauncherKind):
         return [replace(Recognized.of(launcher, definition), may_hide_container=True)]
 
     def detached_start_command(self, launcher: Launcher, directory: str) -> str:
-        start = shlex.quote(launcher.start)
-        return sh(t"(cd {directory} && setsid bash -c {start:raw} < /dev/null >> {START_OUTPUT:raw} 2>&1 &)")
+        return sh(t"(cd {directory} && setsid bash -c {launcher.start} < /dev/null >> {START_OUTPUT:raw} 2>&1 &)")
 
 
 def _is_related(search: Search, choice: Recognized) -> bool:

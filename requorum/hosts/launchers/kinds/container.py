@@ -1,6 +1,5 @@
 """A Docker or Podman container that nothing but its engine starts, as after `docker run`."""
 
-import shlex
 from collections.abc import Sequence
 from dataclasses import replace
 
@@ -69,9 +68,10 @@ def _with_container(
     if is_decided or is_leftover:
         return result
     engine = container.engine
-    name = shlex.quote(container.name)
+    start = sh(t"{engine:raw} start {container.name}")
+    stop = sh(t"{engine:raw} stop {container.name}")
     phrase = f"the {engine.title()} container {container.name}"
-    launcher = Launcher(PlainContainer.name, phrase, f"{engine} start {name}", f"{engine} stop {name}")
+    launcher = Launcher(PlainContainer.name, phrase, start, stop)
     return [*result, _put_in_container(Recognized(launcher), container)]
 
 

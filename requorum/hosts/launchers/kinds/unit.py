@@ -1,8 +1,8 @@
 """A systemd unit that runs nothing but the member, with settings that Requorum cannot follow or edit."""
 
 import re
-import shlex
 
+from requorum.common.shell import sh
 from requorum.hosts.launchers.containers.docker import Container, is_member_command
 from requorum.hosts.launchers.facts import foreign
 from requorum.hosts.launchers.facts.discovery import MEMBER_NAME, Candidate, Discovered
@@ -50,10 +50,9 @@ class OwnUnit(LauncherKind):
 
 
 def _from_unit(discovered: Discovered, unit: Candidate) -> Recognized:
-    name = shlex.quote(unit.name)
-    launcher = Launcher(
-        OwnUnit.name, unit.name, f"systemctl start {name}", f"systemctl stop {name}", unit.name, has_own_unit=True
-    )
+    start = sh(t"systemctl start {unit.name}")
+    stop = sh(t"systemctl stop {unit.name}")
+    launcher = Launcher(OwnUnit.name, unit.name, start, stop, unit.name, has_own_unit=True)
     return Recognized.of(launcher, read_unit(discovered, unit))
 
 

@@ -11,10 +11,9 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, replace
 from pathlib import PurePosixPath
-from shlex import quote
 
 from requorum.common.problems import Problem
-from requorum.common.shell import assign, call, sh, shell_script
+from requorum.common.shell import assign, call, quote, sh, shell_script
 from requorum.etcd.snapshot import Snapshot
 from requorum.hosts.changes import sandbox, sandbox_restore
 from requorum.hosts.changes.backup import DIGEST
@@ -117,7 +116,7 @@ inspect_upload_destination"""
         """Remove the copy and the directories that were made for it. Return whether that succeeded."""
         made = [self.directory, *self.directory.parents][: before.missing_directories]
         files = [f"{self.path}.part"] + [str(self.path)] * (not before.has_file)
-        lines = [f"rm -f {' '.join(map(quote, files))} || exit 1", *(sh(t"rmdir {path}") for path in made)]
+        lines = [sh(t"rm -f {files:words} || exit 1"), *(sh(t"rmdir {path}") for path in made)]
         with suppress(RemoteError):
             return self.remote.run(harmless("\n".join([*lines, "exit 0"])), seconds=120).exit == 0
         return False

@@ -8,12 +8,11 @@ proves nothing.
 from collections.abc import Sequence
 from dataclasses import replace
 
-from requorum.common.shell import call, shell_script
+from requorum.common.shell import call, quote, shell_script
 from requorum.common.threads import map_concurrently
 from requorum.etcd.storage.data_dir import Trial
 from requorum.etcd.versions import release_of, shown
 from requorum.hosts.changes import sandbox
-from requorum.hosts.changes.base import quote
 from requorum.hosts.diagnosis.preflight.capacity import database_bytes, seconds_to_load
 from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.launchers.facts.runtime import TOOL

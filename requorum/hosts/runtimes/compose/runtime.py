@@ -1,6 +1,5 @@
 """etcd as a service of a Docker Compose project, which Docker restarts without a systemd unit of its own."""
 
-import shlex
 from dataclasses import dataclass
 from typing import cast
 
@@ -160,11 +159,12 @@ class Compose(Runtime):
         return state.restart == "no" and not state.launchers
 
     def keep_stopped_command(self, facts: HostFacts) -> str:
-        state, name = facts.unit.runtime.compose, shlex.quote(facts.unit.runtime.container)
+        state = facts.unit.runtime.compose
+        name = facts.unit.runtime.container
         disable = sh(t"systemctl disable {state.launchers:words} && ") if state.launchers else ""
         if state.policy_files:  # `docker update` needs the daemon, which would start etcd first
             return sh(t"{disable:raw}systemctl stop docker && {_NO_POLICY:raw} {state.policy_files:words}")
-        return f"{disable}docker update --restart=no {name} && docker stop {name}"
+        return sh(t"{disable:raw}docker update --restart=no {name} && docker stop {name}")
 
     def restart_command(self, facts: HostFacts) -> str:
         return _command(facts, _UP)

@@ -9,6 +9,7 @@ import shlex
 
 from requorum.common import bundle
 from requorum.common.problems import Problem
+from requorum.common.shell import sh
 from requorum.common.wording import command, lines
 from requorum.etcd.config.command import ETCD_PROGRAM
 from requorum.etcd.config.model import EtcdConfig
@@ -82,14 +83,14 @@ def _advise(host: Host, launcher: Launcher, conf: EtcdConfig) -> str:
         return advise_by_hand(conf.data_dir, conf.wal_dir)
     if {name for name, _ in conf.initial_cluster} - {conf.name} or not conf.peer_urls:
         return advise_by_hand(conf.data_dir)
-    directory = shlex.quote(conf.data_dir)
     restore = ["etcdutl", "snapshot", "restore", "snapshot.db", "--data-dir", "restored.etcd", "--name", conf.name]
     restore += ["--initial-cluster", ",".join(f"{conf.name}={url}" for url in conf.peer_urls)]
     restore += ["--initial-advertise-peer-urls", ",".join(conf.peer_urls)]
+    pack = sh(t"tar -czC {conf.data_dir} member")
     # The old data is moved only once the new data is complete.
-    install = (
-        f"cd {directory} && mkdir restored && tar -xC restored && chown -R --reference=member restored/member && "
-        "mv -T member member.old && mv restored/member . && rmdir restored"
+    install = sh(
+        t"cd {conf.data_dir} && mkdir restored && tar -xC restored && chown -R --reference=member restored/member && "
+        t"mv -T member member.old && mv restored/member . && rmdir restored"
     )
     return lines(
         "If it is only stopped, start it. If it serves, no restore is needed.",
@@ -97,7 +98,7 @@ def _advise(host: Host, launcher: Launcher, conf: EtcdConfig) -> str:
         "If it is the only member and cannot start, restore its own data. Run these commands here, with `etcd` and "
         "`etcdutl` of its version in PATH, and stop if one fails:",
         command(as_root(host, launcher.stop)),
-        command(f"(umask 077 && {as_root(host, f'tar -czC {directory} member')} > {_COPY})"),
+        command(f"(umask 077 && {as_root(host, pack)} > {_COPY})"),
         command(salvage_command(_COPY)),
         command(shlex.join(restore)),
         command(f"tar -cC restored.etcd member | {as_root(host, install)}"),

@@ -10,7 +10,6 @@ import hashlib
 import logging
 import os
 import re
-import shlex
 import sys
 import threading
 from collections.abc import Iterator
@@ -23,6 +22,7 @@ lazy from botocore.config import Config
 
 from requorum.common.parsing.location import S3Url
 from requorum.common.parsing.urls import HIDDEN
+from requorum.common.shell import sh
 from requorum.common.text import first_line
 from requorum.offline.backups.stores.base import StoreError
 from requorum.remote.redact import redact
@@ -41,7 +41,7 @@ _CREDENTIALS = "Check AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or the profil
 _ENDPOINT = "Check the network, the S3 server, and AWS_ENDPOINT_URL or the profile's `endpoint_url`."
 _SETTINGS = "Check the AWS variables and ~/.aws/config."
 _STYLE = "Set the addressing style in the AWS profile:\n  aws configure set s3.addressing_style"
-_PIP = f"Install it:\n  {shlex.quote(sys.executable)} -m pip install"
+_PIP = sh(t"Install it:\n  {sys.executable} -m pip install")
 _SSE, _SSE_KEY = "REQUORUM_S3_SSE", "REQUORUM_S3_SSE_KMS_KEY_ID"
 _ENCRYPTION = (
     f"If the bucket requires server-side encryption, set {_SSE} to AES256 or aws:kms, and {_SSE_KEY} to any KMS key."
