@@ -17,6 +17,7 @@ from requorum.common.trial import forbid_in_trial
 from requorum.remote import lock as hostlock
 from requorum.remote import openssh, sudo_log
 from requorum.remote import script as wire
+from requorum.remote.batch import Key, batch_script, sequence_script, split_batch, split_sequence
 from requorum.remote.channel import (
     NOISE_BYTES,
     CappedBuffer,
@@ -319,8 +320,8 @@ class Remote:
         return Result(script, ended.exit, as_text(out), as_text(err), round(ended.seconds * 1000), truncated, out, err)
 
     def batch(
-        self, commands: Mapping[wire.Key, str], *, seconds: float = 15, together: Collection[wire.Key] = ()
-    ) -> dict[wire.Key, Output]:
+        self, commands: Mapping[Key, str], *, seconds: float = 15, together: Collection[Key] = ()
+    ) -> dict[Key, Output]:
         """Run read-only bash commands concurrently in one round trip. Nothing is written on the host.
 
         Each command has its own deadline of `seconds`, output and exit code. One that hangs gets exit code 124 and does
@@ -337,9 +338,9 @@ class Remote:
         sequential = [key for key in commands if key in together]
         jobs: dict[str, str] = {key: text for key, text in commands.items() if key not in sequential}
         if sequential:
-            jobs[""] = wire.together([commands[key] for key in sequential], mark=mark)
+            jobs[""] = sequence_script([commands[key] for key in sequential], mark=mark)
         private = VARIABLE if self.etcd_login.password else ""
-        script = wire.batch(tuple(jobs.values()), mark=mark, seconds=seconds, private=private)
+        script = batch_script(tuple(jobs.values()), mark=mark, seconds=seconds, private=private)
         # The batch outlives each of its commands, which may take two seconds to be killed.
         call = _Call(next(iter(commands.values()), ""), script, seconds + 4, mark=mark, parts=tuple(commands.values()))
         stdout = CappedBuffer(2 * OUTPUT_BYTES)
@@ -350,9 +351,9 @@ class Remote:
             for command in commands.values():
                 self._report(command, None, time.monotonic() - began, "", str(error) or type(error).__name__)
             raise
-        results = wire.frames(stdout.data, tuple(jobs), mark=mark, seconds=seconds)
+        results = split_batch(stdout.data, tuple(jobs), mark=mark, seconds=seconds)
         if sequential:
-            results |= wire.split_sequence(results[""], sequential, mark=mark)
+            results |= split_sequence(results[""], sequential, mark=mark)
         outputs = {key: replace(results[key], command=command) for key, command in commands.items()}
         for key, output in outputs.items():
             self._report(commands[key], output.exit, ended.seconds, output.stdout, output.stderr)

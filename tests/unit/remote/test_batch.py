@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from requorum.remote import CommandEnded, Output, Remote, harmless
-from requorum.remote import script as wire
+from requorum.remote import batch as wire
 
 
 @pytest.mark.parametrize("together", [(), (3, 4, 20), range(25)])
@@ -104,7 +104,7 @@ stat -c '%n %y' $2 && bash --norc -c "$1" > /dev/null && stat -c '%n %y' $2
 
 def test_nothing_is_written_on_the_host() -> None:
     """Use private mounts, because other processes write to the same directories."""
-    script = wire.batch(["echo a", "head -c 1000000 /dev/zero"], mark="M", seconds=10)
+    script = wire.batch_script(["echo a", "head -c 1000000 /dev/zero"], mark="M", seconds=10)
     argv = [
         "unshare",
         "--mount",
@@ -126,7 +126,7 @@ def test_nothing_is_written_on_the_host() -> None:
 
 def test_a_command_without_errors_starts_no_program_for_them(tmp_path: Path) -> None:
     counting = f'base64() {{ echo >> {tmp_path}/encoders; command base64 "$@"; }}\n'
-    script = wire.batch(["echo a", "echo b", "echo c >&2"], mark="M", seconds=10)
+    script = wire.batch_script(["echo a", "echo b", "echo c >&2"], mark="M", seconds=10)
     subprocess.run(["bash", "-c", counting + script], capture_output=True, check=True)
     assert len((tmp_path / "encoders").read_text().splitlines()) == 4
 
@@ -139,7 +139,7 @@ def test_long_batch(remote: Remote) -> None:
 
 
 def test_truncated_or_invalid_frames_count_as_missing() -> None:
-    found = wire.frames(b"noise\nM:0:b3V0:3:ZXJy:\nM:1:b3V0:0:ZXJy\nM:x::::\n", ["a", "b"], mark="M", seconds=2)
+    found = wire.split_batch(b"noise\nM:0:b3V0:3:ZXJy:\nM:1:b3V0:0:ZXJy\nM:x::::\n", ["a", "b"], mark="M", seconds=2)
     assert found["a"] == Output(3, "out", "err", False, b"out")
     assert (found["b"].exit, found["b"].stdout) == (124, "")
 
