@@ -19,7 +19,9 @@ from requorum.common.problems import Problem
 from requorum.offline.backups.database_file import FileImage, has_checksum
 from requorum.offline.backups.plain_copy import reading
 from requorum.offline.backups.snapshot_file import SnapshotError, unreadable
-from requorum.offline.salvage.input_files import MEMBER_PARTS, File, Search, Stamp, refusal, require_idle
+from requorum.offline.salvage.input_files import MEMBER_PARTS, File, refusal
+from requorum.offline.salvage.input_in_use import Stamp, require_idle
+from requorum.offline.salvage.input_search import Search
 lazy from requorum.remote import LocalDiskFullError, temp_directory
 
 Kind = Literal["member", "database", "snapshot", "backup"]
