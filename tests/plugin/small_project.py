@@ -47,7 +47,7 @@ with quick_imports():
     from requorum.hosts.recovery.fixtures.cluster import Cluster
     from requorum.hosts.recovery.host import Host
     from requorum.hosts.recovery.run import Run
-    from requorum.hosts.survey.surveyor import PendingRead
+    from requorum.hosts.survey.readers import PendingRead
     from requorum.plugin import options
     from requorum.hosts.cluster import HostCluster
     from requorum.common.problems import Problem

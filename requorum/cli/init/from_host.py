@@ -25,10 +25,10 @@ from requorum.hosts.facts.marker import urls_of
 from requorum.hosts.facts.network.addresses import parse_resolved, resolve_command
 from requorum.hosts.launchers.facts.offline import advise_talos
 from requorum.hosts.survey.discovery.discover import Hints
+from requorum.hosts.survey.errors import ReprovisionedError, UndiscoveredError
 from requorum.hosts.survey.histories import read_busy_member
 from requorum.hosts.survey.questions import Questions
 from requorum.hosts.survey.responder import with_own_response
-from requorum.hosts.survey.surveyor import ReprovisionedError, UndiscoveredError
 from requorum.inventory.address import address_fault, canonical_address, name_fault
 from requorum.inventory.init_errors import MemberListError
 from requorum.inventory.ssh_config import current_user

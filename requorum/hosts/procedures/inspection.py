@@ -35,9 +35,9 @@ from requorum.hosts.survey.describe import (
     leader_lost_at,
     member_state,
 )
+from requorum.hosts.survey.errors import Attempt, IdleHostError, ReprovisionedError, UndiscoveredError
 from requorum.hosts.survey.questions import collect_questions, may_be_reprovisioned
 from requorum.hosts.survey.retired import as_retired
-from requorum.hosts.survey.surveyor import Attempt, IdleHostError, ReprovisionedError, UndiscoveredError
 from requorum.inventory.amend import advise_hosts_block, advise_retirement
 from requorum.run.diagnosis import SETTLE_SECONDS
 from requorum.run.earlier_runs import outline_earlier_runs, read_earlier_flags

@@ -35,9 +35,11 @@ from requorum.hosts.facts.marker import Marker
 from requorum.hosts.facts.without_member import emptied_hosts, hosts_without_member
 from requorum.hosts.platform import Platform
 from requorum.hosts.recovery.roles import Role, Roles, uninspected_hosts
+from requorum.hosts.survey.clients import ClientHostSurveyor
 from requorum.hosts.survey.comparisons.members import compare_members
 from requorum.hosts.survey.discovery.discover import Hints
-from requorum.hosts.survey.surveyor import ClientHostSurveyor, PendingRead, Surveyor
+from requorum.hosts.survey.readers import PendingRead
+from requorum.hosts.survey.surveyor import Surveyor
 from requorum.inventory.decisions import with_decisions
 from requorum.remote import LocalRunner, Remote, UnexpectedOutputError
 from requorum.remote.dialler import Dialler, Silence

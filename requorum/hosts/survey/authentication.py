@@ -17,7 +17,7 @@ from requorum.hosts.diagnosis.verdict.result import HostDiagnosis
 from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.facts.state import login
 from requorum.hosts.storage.member_data import predict_keys
-from requorum.hosts.survey.surveyor import unexpected_answer
+from requorum.hosts.survey.errors import unexpected_answer
 from requorum.inventory import EtcdAuth
 from requorum.remote import Remote, harmless
 

@@ -10,7 +10,8 @@ from requorum.common.wording import as_sentence, lines
 from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.facts.without_member import EmptiedHost, HostWithoutMember
 from requorum.hosts.survey.discovery.discover import Hints
-from requorum.hosts.survey.surveyor import Attempt, ReprovisionedError, Surveyor, UndiscoveredError
+from requorum.hosts.survey.errors import Attempt, ReprovisionedError, UndiscoveredError
+from requorum.hosts.survey.surveyor import Surveyor
 from requorum.inventory.launching import START_COMMAND, STOP_COMMAND, VALUE
 from requorum.inventory.model import Launching
 from requorum.remote import RemoteError

@@ -32,6 +32,7 @@ from requorum.hosts.recovery import locks, waits
 from requorum.hosts.recovery.fixtures.cluster import Cluster, EtcdMember
 from requorum.hosts.recovery.run import Run
 from requorum.hosts.storage.member_data import fetched_store
+from requorum.hosts.survey.addresses import foreign_urls
 from requorum.hosts.survey.comparisons.hashes import (
     COMPACTED,
     DatabaseFile,
@@ -40,7 +41,8 @@ from requorum.hosts.survey.comparisons.hashes import (
     require_revision,
 )
 from requorum.hosts.survey.comparisons.keys import KeyComparison, SavedKeys
-from requorum.hosts.survey.surveyor import IdleHostError, Surveyor, foreign_urls
+from requorum.hosts.survey.errors import IdleHostError
+from requorum.hosts.survey.surveyor import Surveyor
 from requorum.inventory import EtcdHost
 from requorum.remote import Remote, RemoteError, UnexpectedOutputError, harmless
 from requorum.remote.connection import connect

@@ -26,7 +26,7 @@ from requorum.hosts.facts.state import key_pages
 from requorum.hosts.facts.state.api import checksum_command, hash_command
 from requorum.hosts.facts.state.key_pages import encode_bounds
 from requorum.hosts.survey.comparisons.revision_hash import hash_at
-from requorum.hosts.survey.surveyor import unexpected_answer
+from requorum.hosts.survey.errors import unexpected_answer
 from requorum.offline.backups.key_store import with_bump_record
 from requorum.remote import Remote, RemoteError, UnexpectedOutputError, harmless
 from requorum.remote.answers import parse_answer

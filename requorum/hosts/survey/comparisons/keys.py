@@ -18,7 +18,7 @@ from requorum.hosts.facts.bump import ForcedCopy
 from requorum.hosts.facts.shell import CTL
 from requorum.hosts.facts.state import key_pages
 from requorum.hosts.survey.comparisons.hashes import COMPACTED
-from requorum.hosts.survey.surveyor import unexpected_answer
+from requorum.hosts.survey.errors import unexpected_answer
 from requorum.offline.backups.key_store import KeyValue, SnapshotStore
 from requorum.remote import Remote, UnexpectedOutputError
 

@@ -21,7 +21,7 @@ from requorum.hosts.facts.shell import CTL
 from requorum.hosts.facts.state.key_pages import PAGES, encode_bounds
 from requorum.hosts.survey.comparisons.hashes import hash_keys, hash_store, page_bounds, read_revision
 from requorum.hosts.survey.comparisons.keys import KEYS_SHOWN
-from requorum.hosts.survey.surveyor import unexpected_answer
+from requorum.hosts.survey.errors import unexpected_answer
 from requorum.remote import Remote, RemoteError, UnexpectedOutputError
 
 _ATTEMPTS = 4

@@ -28,7 +28,7 @@ from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.facts.marker import Baseline
 from requorum.hosts.facts.network.addresses import OWN_ADDRESSES, parse_addresses, parse_resolved, resolve_command
 from requorum.hosts.procedures.abort.rules import plan_rollback
-from requorum.hosts.survey.surveyor import foreign_urls
+from requorum.hosts.survey.addresses import foreign_urls
 from requorum.run.loss import Unread
 from requorum.run.verdict import Verdict
 from tests.unit.builders import (

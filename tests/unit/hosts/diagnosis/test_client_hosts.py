@@ -31,8 +31,8 @@ from requorum.hosts.operations.marker import remove_marker, write_force_marker
 from requorum.hosts.procedures.abort.rules import plan_rollback
 from requorum.hosts.recovery.fixtures.client_host import ClientHost
 from requorum.hosts.recovery.locks import refuse_if_locked
+from requorum.hosts.survey.clients import ClientHostSurveyor
 from requorum.hosts.survey.describe import describe_host
-from requorum.hosts.survey.surveyor import ClientHostSurveyor
 from requorum.remote import Output
 from requorum.remote.control_lock import LockedError
 from requorum.remote.lock import HostLock

@@ -5,7 +5,8 @@ from dataclasses import dataclass, field
 
 from requorum.etcd.storage.data_dir import DataDir
 from requorum.hosts.facts.host import HostFacts
-from requorum.hosts.survey.surveyor import Surveyor, foreign_urls
+from requorum.hosts.survey.addresses import foreign_urls
+from requorum.hosts.survey.surveyor import Surveyor
 from requorum.offline.logs.contact import Event
 from requorum.remote import RemoteError
 from requorum.run.unknown import UnreachableHost

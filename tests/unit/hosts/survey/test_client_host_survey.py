@@ -9,7 +9,7 @@ import pytest
 
 from requorum.hosts.clients.registry import platforms_for
 from requorum.hosts.facts.client_host import COMMAND, ClientHostFacts, ClientMachine, parse
-from requorum.hosts.survey.surveyor import ClientHostSurveyor
+from requorum.hosts.survey.clients import ClientHostSurveyor
 from requorum.remote import Output, RemoteError, UnexpectedOutputError, UnreachableError
 from requorum.run.unknown import UnreachableHost
 from tests.unit.hosts.diagnosis.masters_and_nodes import M0, NODE, apart

@@ -13,8 +13,9 @@ from requorum.hosts.facts.without_member import EmptiedHost
 from requorum.hosts.launchers.facts.discovery_errors import UnknownSettings, unknown_launcher, unreadable_file
 from requorum.hosts.survey import surveyor as surveying
 from requorum.hosts.survey.discovery.discover import Hints
+from requorum.hosts.survey.errors import Attempt, as_remote_error
 from requorum.hosts.survey.questions import Questions, collect_questions
-from requorum.hosts.survey.surveyor import Attempt, Surveyor
+from requorum.hosts.survey.surveyor import Surveyor
 from requorum.inventory import InventoryError, load
 from requorum.inventory.amend import advise_hosts_block
 from requorum.inventory.model import Launching
@@ -72,7 +73,7 @@ def test_every_question_is_collected(monkeypatch: pytest.MonkeyPatch, given: Lau
             error = UnknownSettings({"name": "m2", "user": None}, "").as_error(name)
         else:
             return leaderless(0)
-        raise surveying._as_remote_error(error)
+        raise as_remote_error(error)
 
     monkeypatch.setattr(Surveyor, "read_host", discover)
     surveyor = Surveyor({}, "/backup", hints={"known": Hints(launching=given)})

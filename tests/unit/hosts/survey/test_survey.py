@@ -15,7 +15,8 @@ from requorum.hosts.diagnosis.verdict.diagnose import diagnose
 from requorum.hosts.facts.host import FactName, HostFacts
 from requorum.hosts.facts.without_member import HostWithoutMember
 from requorum.hosts.recovery.fixtures.cluster import EtcdMember
-from requorum.hosts.survey.surveyor import Surveyor, foreign_urls
+from requorum.hosts.survey.addresses import foreign_urls
+from requorum.hosts.survey.surveyor import Surveyor
 from requorum.offline.logs.contact import Event, Kind
 from requorum.remote import ConnectionLostError, DeadlineError, Output, RemoteError, UnexpectedOutputError
 from requorum.remote.result import as_text

@@ -10,7 +10,7 @@ from requorum.hosts.diagnosis.verdict.result import HostDiagnosis
 from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.plugin.survey import describe_wait, last_indexes, list_members
 from requorum.hosts.recovery.run import Run
-from requorum.hosts.survey.surveyor import PendingRead
+from requorum.hosts.survey.readers import PendingRead
 from requorum.remote.lock import HostLock
 from requorum.run.unknown import UnreachableHost
 from requorum.run.verdict import Verdict

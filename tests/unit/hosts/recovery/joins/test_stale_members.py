@@ -21,7 +21,9 @@ from requorum.hosts.recovery.joins.stale_members import (
     check_unreachable_stopped,
     do_not_force_advice,
 )
-from requorum.hosts.survey.surveyor import ReprovisionedError, Surveyor, foreign_urls
+from requorum.hosts.survey.addresses import foreign_urls
+from requorum.hosts.survey.errors import ReprovisionedError
+from requorum.hosts.survey.surveyor import Surveyor
 from requorum.inventory import Etcd, EtcdHost, Inventory, Ssh
 from requorum.remote import ConnectionLostError, Remote, RemoteError, UnexpectedOutputError, UnreachableError
 from requorum.remote.dialler import Dialler
