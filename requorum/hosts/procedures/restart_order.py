@@ -122,7 +122,7 @@ def _restarts_before_joins(roles: Roles | Run) -> bool:
         return True  # Its liveness probe would kill it while another member joins.
     if roles.hosts(Role.BUMPED):
         return True  # The survivor's revision is still to be bumped.
-    # A member that has moved restarts with its new address.
+    # A member whose settings or certificates have a lost address restarts with the new one.
     return any(name in diagnosis_of(roles).members for name in roles.hosts(Role.MOVED))
 
 
