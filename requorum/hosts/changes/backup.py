@@ -7,7 +7,7 @@ from typing import Protocol, runtime_checkable
 from requorum.common.parsing.backup_names import SUMS
 from requorum.common.progress import seconds_for
 from requorum.common.shell import assign, call, sh, shell_script
-from requorum.hosts.changes.base import BACKUP_GLOB, ScriptChange, quote
+from requorum.hosts.changes.base import BACKUP_GLOB, ScriptChange
 from requorum.hosts.changes.sandbox import STOP
 from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.launchers.facts.config_files import location
@@ -107,9 +107,9 @@ class CopyConfiguration(CopyTree):
     """The files that must not be in the copy, even if they are in the directory."""
 
     def describe(self) -> str:
-        files = " ".join(map(quote, (*self.required, *self.optional)))
+        files = (*self.required, *self.optional)
         return sh(
-            t"cp -aL --parents {files:raw} {self.to}/{OTHER_FILES:raw}/\n{super().describe():raw}    (if it exists)"
+            t"cp -aL --parents {files:words} {self.to}/{OTHER_FILES:raw}/\n{super().describe():raw}    (if it exists)"
         )
 
     def act(self) -> str:
@@ -126,19 +126,19 @@ class RemovePartialCopies(ScriptChange):
     paths: tuple[str, ...]
 
     def describe(self) -> str:
-        return f"rm -r {' '.join(map(quote, self.paths))}"
+        return sh(t"rm -r {self.paths:words}")
 
     def test(self) -> str:
         return " && ".join(sh(t"[ ! -e {path} ]") for path in self.paths)
 
     def act(self) -> str:
-        return f"""{STOP}
-for scratch in {" ".join(map(quote, self.paths))}; do
+        return sh(t"""{STOP:raw}
+for scratch in {self.paths:words}; do
   case $scratch in
     *.part) rm -rf --one-file-system -- "$scratch";;
     *) clean;;  # a sandbox: its etcd may still be running
   esac || return 1
-done"""
+done""")
 
     seconds = 300
     """Allow for several gigabytes on a slow disk."""
@@ -227,11 +227,11 @@ class SavePodLog(ScriptChange):
         return sh(t"[ -f {self.to}/{SUMS:raw} ]")
 
     def act(self) -> str:
-        to, part = quote(self.to), quote(f"{self.to}.part")
-        return f"""{LOG}
-rm -rf {part} && mkdir -p "$(dirname {to})" && mkdir -m 0700 {part} || return 1
+        part = f"{self.to}.part"
+        return sh(t"""{LOG:raw}
+rm -rf {part} && mkdir -p "$(dirname {self.to})" && mkdir -m 0700 {part} || return 1
 timed_log {LOG_LINES} > {part}/etcd.log
-(cd {part} && sha256sum ./etcd.log > {SUMS}) && mv -T {part} {to}"""
+(cd {part} && sha256sum ./etcd.log > {SUMS:raw}) && mv -T {part} {self.to}""")
 
 
 @runtime_checkable

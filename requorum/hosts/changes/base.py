@@ -1,6 +1,5 @@
 """The base classes of the changes that run as one script on their host, and the shell snippets that they share."""
 
-import shlex
 from abc import abstractmethod
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
@@ -13,8 +12,6 @@ from requorum.hosts.facts.shell import CTL
 from requorum.remote.recording import filtered, recorded_errors
 from requorum.remote.watch import is_watched, with_watch
 from requorum.run.change import Change, ChangeFailedError, Shell
-
-quote = shlex.quote
 
 LABELLED = 'command -v getenforce >/dev/null && [ "$(getenforce)" != Disabled ]'
 """Shell condition: SELinux is enabled, so files have labels."""

@@ -7,7 +7,7 @@ from dataclasses import dataclass, field, replace
 
 from requorum.common.parsing.backup_names import BACKUP_PREFIX
 from requorum.common.shell import assign, call, sh, shell_script
-from requorum.hosts.changes.base import BACKUP_GLOB, HAS_LABELS, LABELLED, ScriptChange, quote
+from requorum.hosts.changes.base import BACKUP_GLOB, HAS_LABELS, LABELLED, ScriptChange
 from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.facts.shell import NEEDED
 from requorum.hosts.launchers.facts.process import IS_RUNNING
@@ -116,9 +116,10 @@ class MoveAside(ScriptChange):
         return super().plan_values() | {"only_etcd_files": bool(self.names)}
 
     def test(self) -> str:
-        data_dir, to = quote(self.data_dir), quote(self.to)
-        emptied = f'left=$(movable {data_dir}) && [ -z "$left" ] && ! passes {to} | grep -q part'
-        return _define_movable(self.names) + (emptied if self.needed else f"[ ! -e {data_dir} ] || {{ {emptied}; }}")
+        emptied = sh(t'left=$(movable {self.data_dir}) && [ -z "$left" ] && ! passes {self.to} | grep -q part')
+        if not self.needed:
+            emptied = sh(t"[ ! -e {self.data_dir} ] || {{ {emptied:raw}; }}")
+        return _define_movable(self.names) + emptied
 
     def act(self) -> str:
         return shell_script("hosts/changes/move_aside.sh") + call("move_data_aside", self.data_dir, self.to)

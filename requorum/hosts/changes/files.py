@@ -10,7 +10,7 @@ from requorum.common.parsing.diff import unified_hunks
 from requorum.common.parsing.file_secrets import redact_env_file
 from requorum.common.parsing.initial_cluster import with_sorted_members
 from requorum.common.parsing.yaml_secrets import redact_yaml
-from requorum.common.shell import call, sh, shell_script
+from requorum.common.shell import call, quote, sh, shell_script
 from requorum.etcd.config.traced import Span, join
 from requorum.hosts.changes.base import (
     HAS_LABELS,
@@ -19,7 +19,6 @@ from requorum.hosts.changes.base import (
     ScriptChange,
     atomic_copy,
     new_file,
-    quote,
 )
 from requorum.hosts.facts import marker
 from requorum.hosts.facts.client_host import Facts, with_clients
@@ -310,9 +309,9 @@ class RestoreFile(ScriptChange):
         return sh(t"cp -a {self.backup} {self.path}")
 
     def test(self) -> str:
-        path, backup = location(self.path), quote(self.backup)
+        path = location(self.path)
         return sh(t"""[ "$(sha256sum 2>/dev/null < {path:raw})" = {self.sha256 + "  -"} ] &&
-  [ "$(stat -L -c '%u:%g %a' {path:raw})" = "$(stat -L -c '%u:%g %a' {backup:raw})" ]""")
+  [ "$(stat -L -c '%u:%g %a' {path:raw})" = "$(stat -L -c '%u:%g %a' {self.backup})" ]""")
 
     def act(self) -> str:
         functions = shell_script("hosts/changes/restore_file.sh")

@@ -8,7 +8,7 @@ from urllib.parse import urlsplit
 from requorum.common.shell import sh, shell_script
 from requorum.etcd.api.responses import Member
 from requorum.etcd.api.timeouts import SLOW_REQUEST_SECONDS
-from requorum.hosts.changes.base import ScriptChange, quote
+from requorum.hosts.changes.base import ScriptChange
 from requorum.hosts.facts.host import HostFacts
 from requorum.remote.probes.names import NAMES
 
@@ -171,7 +171,7 @@ class UpdatePeerUrls(MemberChange):
     id: int
 
     def describe(self) -> str:
-        return f"etcdctl member update {self.id:x} --peer-urls={quote(','.join(self.peer_urls))}"
+        return sh(t"etcdctl member update {f'{self.id:x}'} --peer-urls={','.join(self.peer_urls)}")
 
     def plan_values(self) -> dict[str, object]:
         return super().plan_values() | {"id": f"{self.id:x}"}
@@ -180,7 +180,7 @@ class UpdatePeerUrls(MemberChange):
         return f"{self.listed()} | grep -q '^{self.id:x}, '"
 
     def act(self) -> str:
-        return f"ctl member update {self.id:x} --peer-urls={quote(','.join(self.peer_urls))} >&2"
+        return sh(t"ctl member update {f'{self.id:x}'} --peer-urls={','.join(self.peer_urls)} >&2")
 
     def after(self, facts: HostFacts) -> HostFacts:
         return self._members(

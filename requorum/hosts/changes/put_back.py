@@ -4,7 +4,7 @@ from abc import abstractmethod
 from dataclasses import dataclass
 
 from requorum.common.shell import assign, call, sh, shell_script
-from requorum.hosts.changes.base import ScriptChange, quote
+from requorum.hosts.changes.base import ScriptChange
 from requorum.hosts.changes.data_dir import MOVE_FUNCTIONS
 from requorum.hosts.launchers.facts.process import IS_RUNNING
 from requorum.remote import lock
@@ -47,8 +47,8 @@ class PutBackCopy(_PutBack):
     """The directory that contains `snap` and `wal`."""
 
     def describe(self) -> str:
-        source, snap = quote(self.source), quote(f"{self.data_dir}/member/snap")
-        return sh(t"cp -p {source:raw}/snap/* {snap:raw}/ && cp -p {source:raw}/wal/*.wal {self.wal_dir}/")
+        snap = f"{self.data_dir}/member/snap"
+        return sh(t"cp -p {self.source}/snap/* {snap}/ && cp -p {self.source}/wal/*.wal {self.wal_dir}/")
 
     def _put_back(self) -> str:
         return IS_RUNNING + shell_script("hosts/changes/put_back_copy.sh") + call("put_back_copy", self.source)

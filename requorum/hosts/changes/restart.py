@@ -1,6 +1,5 @@
 """Changes for a member that starts again with the data that it has."""
 
-import shlex
 from dataclasses import dataclass, field, replace
 
 from requorum.common.shell import assign, call, sh, shell_script
@@ -31,8 +30,7 @@ class GiveData(ScriptChange):
     """A name or a user ID."""
 
     def describe(self) -> str:
-        paths = shlex.join(self.paths)
-        return sh(t"chown -R {self.owner} {paths:raw} && chmod -R u+rwX {paths:raw}")
+        return sh(t"chown -R {self.owner} {self.paths:words} && chmod -R u+rwX {self.paths:words}")
 
     @property
     def _find(self) -> str:
@@ -44,9 +42,9 @@ class GiveData(ScriptChange):
 
     def act(self) -> str:
         # The trailing slash follows a directory that is itself a symlink. The journal keeps the list of old owners.
-        paths = shlex.join(f"{path}/" for path in self.paths)
+        paths = [f"{path}/" for path in self.paths]
         return sh(t"""{self._find:raw} -printf 'was %u:%g %m %p\\n' || return 1
-chmod -R u+rwX {paths:raw} && chown -R -- {self.owner} {paths:raw} && sync {paths:raw}""")
+chmod -R u+rwX {paths:words} && chown -R -- {self.owner} {paths:words} && sync {paths:words}""")
 
     def after(self, facts: HostFacts) -> HostFacts:
         return replace(facts, machine=replace(facts.machine, wrong_owner=""))

@@ -1,11 +1,10 @@
 """Shell code that restores a snapshot or a database in the sandbox, for example to hash it. It leaves nothing behind."""
 
 from requorum.common import progress
-from requorum.common.shell import sh
+from requorum.common.shell import quote, sh
 from requorum.etcd.storage.backend import Db
 from requorum.etcd.versions import capabilities
 from requorum.hosts.changes import sandbox
-from requorum.hosts.changes.base import quote
 from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.facts.state.key_pages import PAGES
 from requorum.hosts.launchers.facts.runtime import TOOL

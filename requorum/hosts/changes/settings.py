@@ -4,7 +4,7 @@ from dataclasses import dataclass, replace
 
 from requorum.common.parsing.file_secrets import redact_file
 from requorum.common.shell import sh
-from requorum.hosts.changes.base import ScriptChange, quote
+from requorum.hosts.changes.base import ScriptChange
 from requorum.hosts.changes.files import WriteFile
 from requorum.hosts.facts.client_host import Facts
 from requorum.hosts.facts.host import HostFacts
@@ -27,10 +27,10 @@ class EditSettings(WriteFile):
     def act(self) -> str:
         if self.before is not None:
             return super().act()
-        path = quote(self.path)
-        return f"""[ ! -e {path} ] || {{ echo {path}" was created outside Requorum after the survey" >&2; return 1; }}
+        path = self.path
+        return sh(t"""[ ! -e {path} ] || {{ echo {path}" was created outside Requorum after the survey" >&2; return 1; }}
 umask 022  # for a new drop-in directory
-{super().act()}"""
+{super().act():raw}""")
 
     def after(self, facts: Facts) -> Facts:
         if not isinstance(facts, HostFacts):

@@ -4,12 +4,12 @@ import base64
 from dataclasses import dataclass, replace
 from typing import cast
 
-from requorum.common.shell import assign, call, sh, shell_script
+from requorum.common.shell import assign, call, quote, sh, shell_script
 from requorum.etcd.storage.errors import DataError
 from requorum.etcd.storage.expected_state import PACKED, Prediction, parse_pages, unpacked
 from requorum.etcd.storage.replayed import PendingWrites
 from requorum.hosts.changes import sandbox
-from requorum.hosts.changes.base import HAS_LABELS, ScriptChange, define, quote
+from requorum.hosts.changes.base import HAS_LABELS, ScriptChange, define
 from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.facts.machine.system import COMMITTED, RAN
 from requorum.hosts.facts.state.wal_files import SHA256
@@ -41,18 +41,19 @@ class Append:
 
     def test(self, wal_dir: str) -> str:
         """Return a shell condition that succeeds if the record is in place."""
-        path, count = quote(f"{wal_dir}/{self.segment}"), len(self.record)
-        read = f"dd if={path} skip={self.offset} count={count} iflag=skip_bytes,count_bytes,fullblock status=none"
+        path = f"{wal_dir}/{self.segment}"
+        count = len(self.record)
+        read = sh(t"dd if={path} skip={self.offset} count={count} iflag=skip_bytes,count_bytes,fullblock status=none")
         return f'[ "$({read} | base64 -w0)" = {base64.b64encode(self.record).decode()} ]'
 
     def guard(self, wal_dir: str) -> str:
         """Return shell code that fails unless etcd is stopped and the segment is unchanged since it was read."""
-        path = quote(f"{wal_dir}/{self.segment}")
-        same = f'[ "$(sha256_of {self.offset} {path})" = {self.sha256} ]' if self.sha256 else "true"
-        return f"""{IS_RUNNING}{SHA256}
+        path = f"{wal_dir}/{self.segment}"
+        same = sh(t'[ "$(sha256_of {self.offset} {path})" = {self.sha256} ]') if self.sha256 else "true"
+        return sh(t"""{IS_RUNNING:raw}{SHA256:raw}
 ! etcd_lives || {{ echo "etcd is running, so its WAL was not changed" >&2; return 1; }}
-[ "$(stat -c %s {path})" = {self.size} ] && {same} || {{
-  echo {path}" has changed since it was read" >&2; return 1; }}"""
+[ "$(stat -c %s {path})" = {self.size} ] && {same:raw} || {{
+  echo {path}" has changed since it was read" >&2; return 1; }}""")
 
     def to(self, copy: str) -> str:
         """Return shell code that appends the record to a copy of the segment. `copy` is a quoted path."""
@@ -135,7 +136,6 @@ class VerifyOnCopy(ScriptChange):
         return "false  # the test is never skipped"
 
     def act(self) -> str:
-        data, wal = quote(self.data_dir), quote(self.wal_dir)
         needs_login = self.prediction is not None and self.prediction.auth is not None
         ask = sandbox.ALL_KEYS
         if isinstance(self.prediction, PendingWrites):
@@ -149,8 +149,8 @@ class VerifyOnCopy(ScriptChange):
             "queries=$(cat) || return 1",
             self.append.guard(self.wal_dir),
             sandbox.SAME + sandbox.STOP + sandbox.INSIDE + ask,
-            sandbox.prepare(quote(self.scratch), data, self.version, self.loading),
-            sandbox.copy(f"{data}/member/snap", wal),
+            sandbox.prepare(quote(self.scratch), quote(self.data_dir), self.version, self.loading),
+            sandbox.copy(sh(t"{self.data_dir}/member/snap"), quote(self.wal_dir)),
             f"{self.append.to(copied_segment)} || return 1",
             # An empty line would be taken for a query.
             '{ [ -z "$queries" ] || echo "$queries"; } > "$scratch/queries" || return 1',

@@ -3,7 +3,7 @@
 from dataclasses import dataclass
 
 from requorum.common.shell import sh
-from requorum.hosts.changes.base import ScriptChange, quote
+from requorum.hosts.changes.base import ScriptChange
 from requorum.hosts.launchers.containers.docker import START_ALONE
 
 IS_DORMANT = "{ systemctl is-active -q docker.socket && ! systemctl is-active -q docker.service; } 2> /dev/null"
@@ -42,11 +42,10 @@ case $(timeout -k 1 10 docker container inspect \\
 esac""")
 
     def act(self) -> str:
-        name = quote(self.container)
         advice = f"Docker is not responding, and may restart {self.container} later. Start Docker, then rerun:"
         return sh(t"""! {IS_DORMANT:raw} && timeout -k 1 10 docker version > /dev/null || {{
   printf '%s\\n  %s\\n' {advice} {START_ALONE} >&2; return 1; }}
-{UPDATE_POLICY:raw}update_policy no {name:raw} && timeout -k 1 20 docker stop {name:raw} || holds""")
+{UPDATE_POLICY:raw}update_policy no {self.container} && timeout -k 1 20 docker stop {self.container} || holds""")
 
     seconds = 58
     """The sum of the script's timeouts."""

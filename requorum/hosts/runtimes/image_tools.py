@@ -2,8 +2,8 @@
 
 from dataclasses import dataclass, field
 
-from requorum.common.shell import assign, call, sh, shell_script
-from requorum.hosts.changes.base import ScriptChange, quote
+from requorum.common.shell import assign, call, quote, sh, shell_script
+from requorum.hosts.changes.base import ScriptChange
 from requorum.hosts.launchers.containers.docker import START_ALONE
 from requorum.hosts.launchers.facts.image_files import IMAGE_FILES
 from requorum.hosts.launchers.facts.runtime import FIND, NO_TOOLS, TOOL, TOOLS, TOOLS_IMAGE

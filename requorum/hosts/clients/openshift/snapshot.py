@@ -3,9 +3,9 @@
 from dataclasses import dataclass
 
 from requorum.common.progress import seconds_for
-from requorum.common.shell import call, sh, shell_script
+from requorum.common.shell import call, quote, sh, shell_script
 from requorum.hosts.changes.backup import SaveSnapshot
-from requorum.hosts.changes.base import ScriptChange, quote
+from requorum.hosts.changes.base import ScriptChange
 from requorum.hosts.clients.openshift.api import oc_command
 
 _NAME = "requorum-snapshot.db"
@@ -25,8 +25,9 @@ class SaveSnapshotByOc(SaveSnapshot):
     data_dir: str
 
     def describe(self) -> str:
-        inside, to = sh(t"{self.data_dir}/{_NAME:raw}"), quote(self.to)
-        return f"oc exec master-etcd-<this host> -- etcdctl snapshot save {inside}; mv {inside} {to}/snapshot.db"
+        inside = sh(t"{self.data_dir}/{_NAME:raw}")
+        save = f"oc exec master-etcd-<this host> -- etcdctl snapshot save {inside}"
+        return sh(t"{save:raw}; mv {inside:raw} {self.to}/snapshot.db")
 
     def act(self) -> str:
         oc_seconds = round(seconds_for(self.size, base=500))

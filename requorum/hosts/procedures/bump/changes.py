@@ -13,7 +13,7 @@ from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from typing import ClassVar, cast
 
-from requorum.common.shell import assign, call, sh, shell_script
+from requorum.common.shell import assign, call, quote, sh, shell_script
 from requorum.etcd.api.client import PROBE
 from requorum.etcd.bump import DatabaseBump
 from requorum.etcd.storage.backend import Db, read_db
@@ -21,7 +21,7 @@ from requorum.etcd.storage.detach import plan_compaction
 from requorum.etcd.storage.errors import DataError
 from requorum.etcd.storage.wal.log import Log
 from requorum.hosts.changes import sandbox
-from requorum.hosts.changes.base import ScriptChange, quote
+from requorum.hosts.changes.base import ScriptChange
 from requorum.hosts.changes.service import api_from_data
 from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.facts.restore import Stage

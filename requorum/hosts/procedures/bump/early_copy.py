@@ -12,11 +12,10 @@ from concurrent.futures import Future
 from dataclasses import dataclass, field, fields, replace
 from typing import Any, ClassVar
 
-from requorum.common.shell import call, sh, shell_script
+from requorum.common.shell import call, quote, sh, shell_script
 from requorum.etcd.storage.data_dir import DataDir
 from requorum.hosts.changes import sandbox
 from requorum.hosts.changes.backup import STAMP
-from requorum.hosts.changes.base import quote
 from requorum.hosts.changes.wal import Append
 from requorum.hosts.diagnosis.preflight.capacity import database_bytes
 from requorum.hosts.facts.bump import bump_stage

@@ -10,8 +10,8 @@ import shlex
 from collections.abc import Iterable
 from dataclasses import dataclass, replace
 
-from requorum.common.shell import assign, call, sh, shell_script
-from requorum.hosts.changes.base import HAS_LABELS, UNFINISHED, ScriptChange, quote
+from requorum.common.shell import assign, call, quote, sh, shell_script
+from requorum.hosts.changes.base import HAS_LABELS, UNFINISHED, ScriptChange
 from requorum.hosts.diagnosis.preflight.certificate_contents import DEFAULT_KEY
 from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.facts.pki import ca

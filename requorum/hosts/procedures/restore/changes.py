@@ -10,13 +10,13 @@ from dataclasses import dataclass, replace
 from functools import partial
 from typing import cast
 
-from requorum.common.shell import assign, call, sh, shell_script
+from requorum.common.shell import assign, call, quote, sh, shell_script
 from requorum.etcd.api.responses import Api, Member, MemberList, Status
 from requorum.etcd.bump import restore_flags
 from requorum.etcd.storage.detach import Plan, keeps_old_members, plan_bump, plan_forgetting_members
 from requorum.etcd.storage.errors import DataError
 from requorum.etcd.versions import capabilities
-from requorum.hosts.changes.base import HAS_LABELS, ScriptChange, quote
+from requorum.hosts.changes.base import HAS_LABELS, ScriptChange
 from requorum.hosts.changes.data_dir import MOVE_FUNCTIONS
 from requorum.hosts.changes.sandbox_restore import define_restore
 from requorum.hosts.facts.host import HostFacts
@@ -187,10 +187,11 @@ class InstallRestored(ScriptChange):
         return sh(t"mv {_path(self.staging, Stage.STAGED):raw}/member {data_dir}/{wal:raw}")
 
     def test(self) -> str:
-        installed, data = _path(self.staging, Stage.INSTALLED), quote(self.staging.rpartition("/")[0])
-        wal = f" && [ ! -e {data}/member/wal ]" if self.wal_dir else ""
-        return f"""[ -d {_path(self.staging, Stage.STARTED)} ] ||
-  {{ [ -d {installed} ] && [ ! -e {installed}/member ] && [ -f {data}/member/snap/db ]{wal}; }}"""
+        installed = f"{self.staging}.{Stage.INSTALLED.value}"
+        data = self.staging.rpartition("/")[0]
+        wal = sh(t" && [ ! -e {data}/member/wal ]") if self.wal_dir else ""
+        return sh(t"""[ -d {_path(self.staging, Stage.STARTED):raw} ] ||
+  {{ [ -d {installed} ] && [ ! -e {installed}/member ] && [ -f {data}/member/snap/db ]{wal:raw}; }}""")
 
     def act(self) -> str:
         return (

@@ -3,10 +3,10 @@
 from dataclasses import dataclass
 
 from requorum.common.parsing.backup_names import SUMS
-from requorum.common.shell import assign, call, sh, shell_script
+from requorum.common.shell import assign, call, quote, sh, shell_script
 from requorum.etcd.storage.v2_keys import READ2
 from requorum.hosts.changes import sandbox
-from requorum.hosts.changes.base import ScriptChange, quote
+from requorum.hosts.changes.base import ScriptChange
 from requorum.hosts.facts.state.v2_api import CTL2, DENIED
 from requorum.remote.sync import SET_SYNC_PROGRAM
 
@@ -77,15 +77,11 @@ class BackUpV2(ScriptChange):
     not_planned = ("owner", "version", "running", "serves", "loading", "database", "lists")
 
     def describe(self) -> str:
-        directory, to = quote(self.scratch), quote(self.to)
         own_wal = sh(t" and {self.wal}") if self.wal else ""
-        lines = [
-            sh(
-                t"start a sandbox etcd in {directory:raw} on a copy of {self.source}{own_wal:raw}; list its v2 keys in {to:raw}"
-            )
-        ]
+        start = sh(t"start a sandbox etcd in {self.scratch} on a copy of {self.source}{own_wal:raw}")
+        lines = [sh(t"{start:raw}; list its v2 keys in {self.to}")]
         if self.by_etcdctl:
-            lines.append(f"ETCDCTL_API=2 etcdctl backup --data-dir {directory}/data --backup-dir {to}/data")
+            lines.append(sh(t"ETCDCTL_API=2 etcdctl backup --data-dir {self.scratch}/data --backup-dir {self.to}/data"))
             lines.append("start a sandbox etcd on that backup; list its v2 keys")
         return "\n".join(lines)
 
@@ -93,13 +89,12 @@ class BackUpV2(ScriptChange):
         return sh(t"[ -f {self.to}/{SUMS:raw} ]")
 
     def act(self) -> str:
-        source = quote(self.source)
-        wal = quote(self.wal) if self.wal else f"{source}/member/wal"
+        wal = quote(self.wal) if self.wal else sh(t"{self.source}/member/wal")
         lines = [
             self._variables(),
             *(CTL2, READ2, sandbox.SAME, sandbox.STOP, sandbox.INSIDE, _define_ask(), OPTIONAL),
             shell_script("hosts/procedures/v2/backup.sh"),
-            self._sandbox("list_copy", f"{source}/member/snap", wal, self._copy_keys, self.database),
+            self._sandbox("list_copy", sh(t"{self.source}/member/snap"), wal, self._copy_keys, self.database),
             call("begin_v2_backup", self.running, self.serves) + " || return 1",
         ]
         if self.by_etcdctl:

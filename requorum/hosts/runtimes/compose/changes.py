@@ -15,7 +15,7 @@ from requorum.etcd.config.compose.project import Project
 from requorum.etcd.config.model import ConfigError, EtcdConfig, Launch, variable_of
 from requorum.etcd.config.traced import Span
 from requorum.etcd.config.values import is_true
-from requorum.hosts.changes.base import ScriptChange, quote
+from requorum.hosts.changes.base import ScriptChange
 from requorum.hosts.changes.files import AssembleFile, WriteFile, atomic_write
 from requorum.hosts.changes.service import CLOSE_STALLED, SERVES, Start, StopEtcd, started, with_own_file
 from requorum.hosts.changes.start_log import FAILURES, WATCH_LOG
@@ -63,7 +63,7 @@ class StopService(StopEtcd):
     """Stop the service's container, and wait until no etcd process is left."""
 
     def describe(self) -> str:
-        return f"docker stop -t {self.patience:g} {quote(self.container)}"
+        return sh(t"docker stop -t {f'{self.patience:g}'} {self.container}")
 
     def plan_values(self) -> dict[str, object]:
         return super().plan_values() | {"container": self.container}
@@ -93,8 +93,8 @@ class FenceService(ScriptChange):
         return f"{_FUNCTIONS}[ -f {FENCE} ] && current=$(policies) && ! grep -qvxE 'no|' <<< \"$current\""
 
     def act(self) -> str:
-        comment = quote("# Requorum keeps etcd stopped on this host. Its container had this restart policy:")
-        written = f"printf '%s\\n' {comment} \"${{current:-no}}\""
+        comment = "# Requorum keeps etcd stopped on this host. Its container had this restart policy:"
+        written = sh(t"printf '%s\\n' {comment} \"${{current:-no}}\"")
         return f"""{_NEEDS_DOCKER}if [ ! -f {FENCE} ]; then
 current=$(policies) || return 1
 path={FENCE}

@@ -3,8 +3,8 @@
 from dataclasses import dataclass, replace
 from typing import ClassVar
 
-from requorum.common.shell import assign, call, sh, shell_script
-from requorum.hosts.changes.base import ScriptChange, atomic_copy, quote
+from requorum.common.shell import assign, call, quote, sh, shell_script
+from requorum.hosts.changes.base import ScriptChange, atomic_copy
 from requorum.hosts.changes.config import force_only_once
 from requorum.hosts.changes.files import WriteFile
 from requorum.hosts.changes.service import CLOSE_STALLED, SERVES, Start, started

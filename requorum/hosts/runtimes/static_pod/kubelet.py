@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from requorum.common.shell import assign, call, sh, shell_script
 from requorum.etcd.config.env_file import FORCE_MARK
 from requorum.etcd.config.manifest import FORCE_ITEM, UNFORCE_SED, with_force
-from requorum.hosts.changes.base import ScriptChange, quote
+from requorum.hosts.changes.base import ScriptChange
 from requorum.hosts.changes.config import SetForce
 from requorum.hosts.changes.etcd_client import HostClient
 from requorum.hosts.changes.files import atomic_write
@@ -216,7 +216,7 @@ class SetManifestForce(SetForce):
             guard = f"""[ "$(sha256sum < "$path")" = "{self.sha256}  -" ] || {{
   echo "$path has changed since it was read: it is being edited outside Requorum" >&2; return 1; }}
 """
-            added = f"printf '%s\\n' {' '.join(map(quote, self.lines))}"
+            added = sh(t"printf '%s\\n' {self.lines:words}")
             text = f'{{ head -n {self.after_line} "$path" && {added} && tail -n +{self.after_line + 1} "$path"; }}'
         return f"path={location(KUBEADM.manifest)}\n{guard}{atomic_write(text, beside=beside(KUBEADM.manifest))}"
 
