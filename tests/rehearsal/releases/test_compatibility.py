@@ -75,12 +75,15 @@ def test_a_recovery_that_the_release_began_is_resumed(lab3: Lab, release: Releas
     done = run(lab3, approved)
     assert_outcome(done, exit=0, outcome="recovered", verdict="unfinished")
     assert read_plan_result(done) == "resumed"
+    assert "done earlier" in done.output
     assert_resumed(lab3, done, killed)
     assert_cluster_complete(lab3, writes)
 
 
 @pytest.mark.always
-def test_a_signed_plan_of_the_release_is_verified_and_carried_out(lab3: Lab, release: Release, tmp_path: Path) -> None:
+def test_a_signed_plan_of_the_release_is_verified_and_is_followed_or_refused(
+    lab3: Lab, release: Release, tmp_path: Path
+) -> None:
     key = tmp_path / "key"
     subprocess.run(["ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", key], check=True)
     signers = tmp_path / "signers"
@@ -90,6 +93,10 @@ def test_a_signed_plan_of_the_release_is_verified_and_carried_out(lab3: Lab, rel
     verification = verify(planned.folder, allowed_signers=signers)
     assert (verification.status, verification.principal) == (Status.INTACT, "approver@example.com")
     done = run(lab3, plan_option(planned))
+    if read_plan_result(done) == "differs":  # The steps have changed since that release.
+        assert "Make a new plan" in done.output
+        assert left_behind(lab3) == []
+        done = run(lab3, plan_option(run(lab3, "--plan")))
     assert_outcome(done, exit=0, outcome="recovered", verdict="lost")
     assert read_plan_result(done) == "matches"
     assert_cluster_complete(lab3, writes)
