@@ -27,9 +27,9 @@ from requorum.internal import (
     check_not_declared_lost,
     check_same_member_list,
     check_unique_names,
-    check_verdict,
     describe_left_out,
     find_left_behind,
+    preflight,
     reachability,
     skip_comparison,
 )
@@ -58,7 +58,7 @@ def test_group_host_reached(host: Host) -> None:
 def test_healthy(cluster: Cluster) -> None:
     """Every member serves a linearizable read, and no recovery has steps pending."""
     with postcondition("the verdict is healthy", otherwise=dry_run_advice()):
-        require(check_verdict(cluster.diagnosis, Verdict.HEALTHY))
+        require(preflight.check_verdict(cluster.diagnosis, Verdict.HEALTHY))
 
 
 @step(12, "The member is healthy", on=Role.REACHED, when=ALWAYS, parallel=True)

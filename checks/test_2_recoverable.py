@@ -8,9 +8,9 @@ from requorum.internal import (
     check_host,
     check_lasting,
     check_launcher_scripts,
-    check_reaches_peer,
     describe_left_out,
     describe_volatile,
+    preflight,
     requirement_notes,
     try_requirements,
     unknown_version_notes,
@@ -51,7 +51,7 @@ def test_reaches_others(host: Host, cluster: Cluster) -> None:
     """Peers connect in both directions. A port without a listener passes this check; one behind a firewall does not."""
     with precondition("the host can reach every other host's peer port"):
         peers = [cluster.member(facts.name) for facts in cluster.reached if facts.name != host.name]
-        require(problem for peer in peers for problem in check_reaches_peer(host.etcd, peer))
+        require(problem for peer in peers for problem in preflight.check_reaches_peer(host.etcd, peer))
     if left_out := describe_left_out(cluster, lambda facts: facts.conf.peer_urls):
         skip(left_out)
 

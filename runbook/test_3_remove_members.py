@@ -15,10 +15,18 @@ from requorum.api import (
     step,
     wait_until,
 )
-from requorum.internal import check_quorum_still_lost, fence_changes
+from requorum.internal import check_quorum_still_lost, host_state
 
 
-@step(30, "Fence the host", on=Role.OTHERS, when=ACTS, parallel=True, survivor_first=True)
+@step(
+    30,
+    "Fence the host",
+    on=Role.OTHERS,
+    when=ACTS,
+    parallel=True,
+    survivor_first=True,
+    by_hand="systemctl stop etcd && systemctl disable etcd",
+)
 def test_fence(host: Host, cluster: Cluster) -> None:
     """Stop etcd and keep it stopped across reboots. Emptied peers would bootstrap a cluster while the survivor is down.
 
@@ -28,7 +36,8 @@ def test_fence(host: Host, cluster: Cluster) -> None:
         if cluster.diagnosis.verdict is Verdict.LOST and host.facts.has_data:
             require(check_quorum_still_lost(cluster))
     with action("fence the host and stop etcd") as executor:
-        executor.apply_concurrently(fence_changes(host, cluster), together=True)
+        # Write a drop-in that keeps the unit from starting. Then run `systemctl daemon-reload` and `systemctl stop`.
+        executor.apply_concurrently(host_state.fence_changes(host, cluster), together=True)
     with postcondition("etcd is stopped, its ports are closed, and the fence is active"):
         wait_until(host.etcd.is_fenced, timeout=30)
     with postcondition("the fence is on disk, so it outlasts a reboot"):
@@ -37,12 +46,23 @@ def test_fence(host: Host, cluster: Cluster) -> None:
 
 
 # Next, only in special cases:
-#   launcher (30.1), replace_members (30.2), salvage (30.3), platform_kubernetes (30.5), wrong_certificates (30.55),
-#   stopped_members (30.7), wrong_certificates (30.74-30.75), stopped_members (30.8), wrong_certificates (30.85),
-#   expiring_certificates (30.87), manual_attempts (30.9), with_quorum (31), corrupt_alarm (31.5)
+#   runtimes/launcher (30.1), members/replace_members (30.2), data/salvage (30.3),
+#   clients/platform_kubernetes (30.5), certificates/wrong_certificates (30.55), members/stopped_members (30.7),
+#   certificates/wrong_certificates (30.74-30.75), members/stopped_members (30.8),
+#   certificates/wrong_certificates (30.85), certificates/expiring_certificates (30.87),
+#   members/manual_attempts (30.9), members/with_quorum (31), members/corrupt_alarm (31.5)
 
 
-@step(32, "Set initial-cluster to the survivor", on=Role.EDITABLE_SURVIVOR, when=LOST)
+@step(
+    32,
+    "Set initial-cluster to the survivor",
+    on=Role.EDITABLE_SURVIVOR,
+    when=LOST,
+    by_hand="""
+        sed -i "s|^ETCD_INITIAL_CLUSTER=.*|ETCD_INITIAL_CLUSTER=$NAME=$PEER_URL|" /etc/etcd/etcd.conf
+        sed -i "s|^ETCD_INITIAL_CLUSTER_STATE=.*|ETCD_INITIAL_CLUSTER_STATE=existing|" /etc/etcd/etcd.conf
+    """,
+)
 def test_list_only_survivor(host: Host) -> None:
     """Configure the survivor as the only member of an existing cluster. This needs no restart."""
     with action("edit initial-cluster") as executor:
@@ -53,5 +73,5 @@ def test_list_only_survivor(host: Host) -> None:
 
 
 # Next, only in special cases:
-#   platform_openshift (33), platform_ansible (34), platform_flannel (35), changed_addresses (36), static_pods (37),
-#   certificates (39)
+#   clients/platform_openshift (33), clients/platform_ansible (34), clients/platform_flannel (35),
+#   members/changed_addresses (36), runtimes/static_pods (37), certificates/certificates (39)

@@ -16,45 +16,42 @@ from requorum.api import (
     require,
     step,
     wait_for,
+    wait_until,
 )
-from requorum.internal import (
-    V2Store,
-    boot_state_note,
-    check_fetched,
-    describe_volatile,
-    finish_any_restore,
-    finish_fetches,
-    inspection_of,
-    inventory_cleanup_notes,
-    prepare_for_rescue,
-    read_ahead,
-    record_snapshot,
-    remove_partial_copies,
-    save_snapshot,
-    unchecked_survivor,
-    upgrade_notes,
-    verify_member_serves,
-    wait_for_same_data,
-)
+from requorum.internal import V2Store, backups, host_state, inspections, joins, wait_until_writable
 
 
-@step(60, "Set initial-cluster to all members", on=Role.EDITABLE_MEMBERS, when=FROM_SURVIVOR, parallel=True)
+@step(
+    60,
+    "Set initial-cluster to all members",
+    on=Role.EDITABLE_MEMBERS,
+    when=FROM_SURVIVOR,
+    parallel=True,
+    by_hand='sed -i "s|^ETCD_INITIAL_CLUSTER=.*|ETCD_INITIAL_CLUSTER=$MEMBERS|" /etc/etcd/etcd.conf',
+)
 def test_list_all_members(host: Host, cluster: Cluster) -> None:
     """Give every member the complete member list in its initial-cluster setting."""
     with action("edit initial-cluster") as executor:
-        read_settings = read_ahead(lambda: host.etcd.read_facts("conf"))
-        listed = cluster.survivor.read_facts("members")
-        executor.apply(operations.etcd.list_members(read_settings(), listed, cluster.reached))
+        current = joins.read_membership(host.etcd, cluster)
+        executor.apply(operations.etcd.list_members(current.settings, current.listed, cluster.reached))
     with postcondition("initial-cluster lists every member"):
-        peer_urls = {url for member in listed.members for url in member.peer_urls}
+        peer_urls = {url for member in current.listed.members for url in member.peer_urls}
         assert {url for _, url in host.etcd.conf.initial_cluster} == peer_urls
 
 
 # Next, only in special cases:
-#   static_pods (60.5)
+#   runtimes/static_pods (60.5)
 
 
-@step(61, "Verify the member", on=Role.FINAL_MEMBERS, when=ACTS, parallel=True, needs_login=False)
+@step(
+    61,
+    "Verify the member",
+    on=Role.FINAL_MEMBERS,
+    when=ACTS,
+    parallel=True,
+    needs_login=False,
+    by_hand='systemctl enable etcd && etcdctl --endpoints="$CLIENT_URL" endpoint health',
+)
 def test_verify_member(host: Host, cluster: Cluster) -> None:
     """The member must accept writes, start at boot, and have neither a fence nor --force-new-cluster."""
     with action("remove any leftover fence or --force-new-cluster, and enable etcd at boot") as executor:
@@ -68,16 +65,27 @@ def test_verify_member(host: Host, cluster: Cluster) -> None:
         assert not facts.unit.forced, "etcd would start with --force-new-cluster."
         assert not facts.unit.fenced, "The host is still fenced."
         require(check_starts_at_boot(facts))
-        note_each([boot_state_note(facts)])
-    note_each(describe_volatile(host.name, host.facts.machine.provisions.volatile), topic="manual-task")
-    verify_member_serves(host, cluster)
+        note_each([host_state.boot_state_note(facts)])
+    note_each(host_state.describe_volatile(host.name, host.facts.machine.provisions.volatile), topic="manual-task")
+    if not cluster.diagnosis.lacks_login:  # Otherwise step 62.5 verifies the quorum without credentials.
+        with postcondition("the member accepts writes and serves reads"):
+            wait_until_writable(host.etcd)
+        if cluster.run.auth_enabled:
+            with postcondition("authentication is still enabled", otherwise="Enable it again:\netcdctl auth enable"):
+                wait_until(host.etcd.is_auth_enabled, timeout=15)
 
 
-@step(62, "Compare the data of all members", on=Role.CONTROL_NODE, when=FROM_SURVIVOR)
+@step(
+    62,
+    "Compare the data of all members",
+    on=Role.CONTROL_NODE,
+    when=FROM_SURVIVOR,
+    by_hand='etcdctl --endpoints="$ALL" endpoint hashkv  # While nobody writes, the hashes must be equal.',
+)
 def test_equal_data(cluster: Cluster, v2: V2Store) -> None:
     """Healthy members can still have different data (etcd issue 14009), so compare them at one revision."""
     with postcondition("all members have the same hash"):
-        wait_for_same_data(cluster, cluster.differing_members, timeout=15)
+        inspections.wait_for_same_data(cluster, cluster.differing_members, timeout=15)
     with postcondition("all members with the v2 API have the same v2 keys"):
         wait_for(v2.differing, [], timeout=15)
         note_each([v2.comparison_note])
@@ -85,42 +93,57 @@ def test_equal_data(cluster: Cluster, v2: V2Store) -> None:
 
 
 # Next, only in special cases:
-#   without_login (62.5)
+#   members/without_login (62.5)
 
 
-@step(63, "Save a fresh snapshot", on=Role.SURVIVOR, when=FROM_SURVIVOR)
+@step(
+    63,
+    "Save a fresh snapshot",
+    on=Role.SURVIVOR,
+    when=FROM_SURVIVOR,
+    by_hand='etcdctl --endpoints="$SURVIVOR" snapshot save "$BACKUP/after.db"',
+)
 def test_fresh_snapshot(host: Host, cluster: Cluster) -> None:
     """Back up the recovered cluster. If the snapshot was saved during the last join, this step only verifies it."""
     with action("save a snapshot and have it fetched") as executor:
-        save_snapshot(executor, host.etcd, cluster, "after")
+        backups.save_snapshot(executor, host.etcd, cluster, "after")  # etcdctl snapshot save
     with postcondition("the snapshot is readable"):
-        record_snapshot(host.etcd, cluster, "after", cluster.snapshot_revision(host.etcd, "after"))
+        backups.record_snapshot(host.etcd, cluster, "after", cluster.snapshot_revision(host.etcd, "after"))
 
 
 # Next, only in special cases:
-#   platform_ansible (64), platform_openshift (65-68), platform_kubernetes (69-69.4), platform_flannel (70-72)
+#   clients/platform_ansible (64), clients/platform_openshift (65-68), clients/platform_kubernetes (69-69.4),
+#   clients/platform_flannel (70-72)
 
 
-@step(73, "List the remaining manual tasks", on=Role.CONTROL_NODE, when=ACTS)
+@step(
+    73,
+    "List the remaining manual tasks",
+    on=Role.CONTROL_NODE,
+    when=ACTS,
+    by_hand="# Restart the clients that watch keys, and correct any member list that a client has.",
+)
 def test_list_manual_tasks(cluster: Cluster) -> None:
     """Some clients of etcd list its members in places that Requorum does not edit, and watchers may need a restart.
 
     Requorum does not edit its own inventory either. A loss that was accepted there must not apply to the next outage.
     """
     with postcondition("the tasks are listed, as far as they can be determined"):
-        note_each(cluster.run.client_manual_tasks(), topic="manual-task")
-        note_each(cluster.tasks_after_bump(), topic="manual-task")
-        members = cluster.run.hosts(Role.FINAL_MEMBERS)
-        note_each(inventory_cleanup_notes(cluster.run.inventory, members), topic="manual-task")
-        note_each(cluster.unchanged_settings_tasks(), topic="manual-task")
-        note_each(upgrade_notes(cluster.run.current_diagnosis, cluster.run.reached.values()), topic="manual-task")
+        note_each(host_state.manual_tasks(cluster), topic="manual-task")
 
 
 # Next, only in special cases:
-#   full_quota (73.4), undelete (77-77.5)
+#   data/full_quota (73.4), data/undelete (77-77.5)
 
 
-@step(78, "Finish fetching the backups", on=Role.CONTROL_NODE, when=FROM_SURVIVOR, needs_login=False)
+@step(
+    78,
+    "Finish fetching the backups",
+    on=Role.CONTROL_NODE,
+    when=FROM_SURVIVOR,
+    needs_login=False,
+    by_hand="# Copy $BACKUP from each host to another machine, for example with scp.",
+)
 def test_finish_fetches(cluster: Cluster) -> None:
     """The markers stay until the fetches have ended, so a rerun fetches what an interrupted run could not."""
     with action(
@@ -128,42 +151,57 @@ def test_finish_fetches(cluster: Cluster) -> None:
         otherwise="The cluster is recovered, but a backup is only on its host.\n"
         "If the copy on the host is damaged, rename it. To do without the fetch, set `backup.fetch: false`. Then rerun.",
     ) as executor:
-        finish_fetches(executor, cluster.run)
+        backups.finish_fetches(executor, cluster.run)
     with postcondition("every backup that is to be fetched has a verified archive on the control node"):
-        require(check_fetched(cluster.run))
+        require(backups.check_fetched(cluster.run))
 
 
 # Next, only in special cases:
-#   discarded_keys (78.5)
+#   data/discarded_keys (78.5)
 
 
-@step(78.7, "Finish inspecting the survivor's data", on=unchecked_survivor, when=FROM_SURVIVOR, needs_login=False)
+@step(
+    78.7,
+    "Finish inspecting the survivor's data",
+    on=inspections.unchecked_survivor,
+    when=FROM_SURVIVOR,
+    needs_login=False,
+    by_hand="# There is nothing to do. The command of step 49.1 has already ended.",
+)
 def test_finish_inspection(host: Host, cluster: Cluster) -> None:
     """If the data is damaged, the markers stay, and the recovery is unfinished until a rescue has rebuilt the cluster.
 
     Data that cannot be inspected, for lack of room or because a transfer fails, is left to the operator as a task.
     """
-    inspection = inspection_of(cluster)
+    inspection = inspections.inspection_of(cluster)
     with precondition("the inspection has ended"):
         inspection.finish()
         note_each(inspection.tasks, topic="manual-task")
         note_each([inspection.acceptance_note])
     if inspection.problems:
         with action("record the damage in the recovery marker") as executor:
-            prepare_for_rescue(cluster, executor)
+            inspections.prepare_for_rescue(cluster, executor)
     with postcondition("no damage was found in the database, or between it and its WAL"):
         require(inspection.problems)
 
 
-@step(79, "Remove the recovery marker", on=Role.AFFECTED, when=ACTS, parallel=True, needs_login=False)
+@step(
+    79,
+    "Remove the recovery marker",
+    on=Role.AFFECTED,
+    when=ACTS,
+    parallel=True,
+    needs_login=False,
+    by_hand="# There is nothing to do, because no marker was written in step 20.",
+)
 def test_remove_marker(host: Host, cluster: Cluster) -> None:
     """Nothing is pending on this host any more."""
     with action("remove the extracted tools, incomplete copies and the recovery marker") as executor:
         tool_removals = operations.image_tools.remove_tools(host.facts)
         executor.apply(tool_removals)
         facts = host.etcd.read_facts("mark")
-        remove_partial_copies(executor, facts)
-        finish_any_restore(executor, facts, cluster)
+        host_state.remove_partial_copies(executor, facts)
+        host_state.finish_any_restore(executor, facts, cluster)
         executor.apply_together(
             operations.marker.remove_marker(facts, whole=cluster.ends_complete, reached=cluster.run.all_reached)
         )
@@ -174,5 +212,5 @@ def test_remove_marker(host: Host, cluster: Cluster) -> None:
 
 
 # Next, only in special cases:
-#   stale_members (80), abort (90-98), emptied_hosts (98.2), platform_kubernetes (98.5), abort (99),
-#   platform_ansible (100), abort (101-102)
+#   members/stale_members (80), abort/abort (90-98), runtimes/emptied_hosts (98.2),
+#   clients/platform_kubernetes (98.5), abort/abort (99), clients/platform_ansible (100), abort/abort (101-102)

@@ -1,14 +1,19 @@
-"""Put a host under the recovery's control and release it, including what a restore or an earlier run adds to that."""
+"""Put a host under the recovery's control and release it. Steps call `host_state.NAME`."""
 
 from collections.abc import Iterator
 
+from requorum.common.problems import Problem
+from requorum.hosts.diagnosis.health import boot_state_note, inventory_cleanup_notes
 from requorum.hosts.facts.host import HostFacts
+from requorum.hosts.plugin.image_tools import check_extracted_version, needs_version_check, provide_tools
 from requorum.hosts.recovery.fixtures.cluster import Cluster
 from requorum.hosts.recovery.host import Host
 from requorum.hosts.recovery.roles import Role
+from requorum.hosts.recovery.upgrade import upgrade_notes
 from requorum.hosts.runtimes.static_pod import probe as liveness_probe
 from requorum.internal import operations
 from requorum.plugin.steps.step import note
+from requorum.remote.probes.volatile import describe_volatile
 from requorum.run.change import Change
 from requorum.run.executor import Executor
 
@@ -51,3 +56,13 @@ def finish_any_restore(executor: Executor, facts: HostFacts, cluster: Cluster) -
     # Only now: until that record exists, the staging directory is what shows that the cluster has started.
     executor.apply(operations.restore.remove_staging(facts))
     executor.apply(operations.restore.remove_upload(facts, cluster.backup.directory))
+
+
+def manual_tasks(cluster: Cluster) -> Iterator[str | Problem]:
+    """Yield what is left to the operator: etcd's clients, the inventory, and settings that Requorum did not edit."""
+    run = cluster.run
+    yield from run.client_manual_tasks()
+    yield from cluster.tasks_after_bump()
+    yield from inventory_cleanup_notes(run.inventory, run.hosts(Role.FINAL_MEMBERS))
+    yield from cluster.unchanged_settings_tasks()
+    yield from upgrade_notes(run.current_diagnosis, run.reached.values())

@@ -1,4 +1,4 @@
-"""What the steps do about the inspection of the survivor's data, which runs beside the joins."""
+"""What the steps do about the inspection of the survivor's data, which runs beside the joins. They call `inspections.NAME`."""
 
 from collections.abc import Callable
 

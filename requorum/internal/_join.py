@@ -1,24 +1,76 @@
-"""Make one host a member, in every deployment and whatever an earlier run has left on it."""
+"""Make one host a member, in every deployment and whatever an earlier run has left on it. Steps call `joins.NAME`."""
 
+from dataclasses import dataclass
+
+from requorum.common.problems import Problem
 from requorum.etcd.alarms import find_full_members, has_room
 from requorum.hosts.diagnosis.preflight.capacity import configured_quota, seconds_to_load
+from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.plugin.failed_join import roll_back_join
 from requorum.hosts.plugin.waiting import wait_until_healthy, wait_until_writable
 from requorum.hosts.procedures.certificates.fixture import Authority
 from requorum.hosts.procedures.quota.rules import check_file_fits
+from requorum.hosts.recovery.backups.early_snapshot import EarlySnapshot
 from requorum.hosts.recovery.fixtures.client_host import ClientHost
 from requorum.hosts.recovery.fixtures.cluster import Cluster, EtcdMember
-from requorum.hosts.recovery.joins.join import Learner, showing_catch_up
+from requorum.hosts.recovery.host import Host
+from requorum.hosts.recovery.joins.join import Learner, showing_catch_up, unhealthy_peers
 from requorum.hosts.recovery.roles import Role
 from requorum.internal import operations
 from requorum.internal._forced_start import force_copy_again
 from requorum.internal._inspection import prepare_for_rescue
 from requorum.plugin.steps.assertions import require
+from requorum.plugin.steps.reads import declarable, read_ahead
 from requorum.plugin.steps.step import note
-from requorum.plugin.steps.waiting import becomes_true, read_ahead, wait_for
+from requorum.plugin.steps.waiting import becomes_true, wait_for
 from requorum.remote import UnexpectedOutputError
 from requorum.run.executor import Executor
 from requorum.run.performance.turns import plan_turn
+
+
+@declarable
+def check_certificates(host: Host, authority: Authority) -> list[Problem]:
+    """Return the faults of the certificates that the host has now."""
+    return authority.problems_now(host.etcd)
+
+
+@declarable
+def check_accepted(host: Host, cluster: Cluster, authority: Authority) -> list[Problem]:
+    """Return a problem if the survivor would reject the host's peer certificate."""
+    return authority.check_accepted_by(host.etcd, cluster.survivor)
+
+
+@dataclass(frozen=True)
+class Membership:
+    """What an edit of initial-cluster is based on."""
+
+    settings: HostFacts
+    """The host, with its current settings."""
+    listed: HostFacts
+    """The survivor, with its current member list."""
+
+
+def read_membership(etcd: EtcdMember, cluster: Cluster) -> Membership:
+    """Read a host's settings and the survivor's member list at the same time."""
+    read_settings = read_ahead(lambda: etcd.read_facts("conf"))
+    listed = cluster.survivor.read_facts("members")
+    return Membership(read_settings(), listed)
+
+
+@dataclass(frozen=True)
+class ServiceState:
+    """The answers of `host.etcd_service`."""
+
+    name: str
+    is_running: bool
+    is_enabled: bool
+
+
+def read_service(host: Host) -> ServiceState:
+    """Ask `host.etcd_service` both of its questions at the same time."""
+    service = host.etcd_service
+    is_enabled = read_ahead(lambda: service.is_enabled)
+    return ServiceState(service.name, service.is_running, is_enabled())
 
 
 class Join:
@@ -44,9 +96,9 @@ class Join:
         if self.etcd.name not in self.cluster.diagnosis.others:  # It was not fenced.
             executor.apply(operations.etcd.stop_failing_pod(self.joiner))
         executor.apply(operations.etcd.clear_leftover_force(self.joiner))
-        read_settings = read_ahead(lambda: self.etcd.read_facts("conf"))
-        self.listed = self.cluster.survivor.read_facts("members")
-        executor.apply(operations.etcd.list_members_for_joiner(read_settings(), self.listed))
+        current = read_membership(self.etcd, self.cluster)
+        self.listed = current.listed
+        executor.apply(operations.etcd.list_members_for_joiner(current.settings, current.listed))
         executor.apply(operations.etcd.give_directories(self.joiner))
 
     def unfence(self, executor: Executor) -> None:

@@ -1,4 +1,4 @@
-"""Choose the checks that a host must pass, by its part in the recovery or the restore."""
+"""Choose the checks that a host must pass, by its part in the recovery or the restore. Steps call `preflight.NAME`."""
 
 from collections.abc import Collection, Iterator
 
@@ -11,17 +11,27 @@ from requorum.hosts.diagnosis.preflight.hosts import (
     check_host,
     check_joinable,
     check_storage,
+    consistent_index_notes,
+    unknown_version_notes,
 )
+from requorum.hosts.diagnosis.verdict.result import HostDiagnosis
 from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.procedures.certificates.fixture import Authority
+from requorum.hosts.procedures.registry import uncorrected
 from requorum.hosts.procedures.restore.preflight import check_restorable
-from requorum.hosts.recovery.backups.fetch import check_fetch_space
+from requorum.hosts.procedures.scripts.checks import check_launcher_scripts
+from requorum.hosts.recovery.backups.fetch import check_fetch_space, temporary_space_notes
 from requorum.hosts.recovery.fixtures.cluster import Cluster, EtcdMember
 from requorum.hosts.recovery.host import Host
-from requorum.hosts.recovery.joins.stale_members import check_unreachable_stopped
+from requorum.hosts.recovery.joins.stale_members import (
+    check_quorum_not_regained,
+    check_unreachable_stopped,
+    do_not_force_advice,
+)
 from requorum.hosts.recovery.roles import Role
-from requorum.plugin.steps.assertions import require
-from requorum.plugin.steps.step import precondition
+from requorum.plugin.steps.reads import read_ahead
+from requorum.run.causes import Repairable
+from requorum.run.performance.findings import Performance
 from requorum.run.unknown import MissingFactError
 from requorum.run.verdict import Verdict
 
@@ -89,8 +99,35 @@ def check_reaches_peer(etcd: EtcdMember, peer: EtcdMember) -> list[Problem]:
     ]
 
 
-def verify_missing_hosts_stopped(cluster: Cluster) -> None:
-    """If a healthy cluster lacks some of the inventory's hosts, require that no etcd listens on the unreachable ones."""
-    if cluster.diagnosis.verdict is Verdict.HEALTHY and cluster.diagnosis.missing:
-        with precondition("no etcd is listening on an unreachable host that is not a member"):
-            require(check_unreachable_stopped(cluster))
+def check_reaches_survivor(host: Host, cluster: Cluster) -> list[Problem]:
+    """Return the blocked connections to and from the survivor's peer port."""
+    check_inbound = read_ahead(lambda: check_reaches_peer(cluster.survivor, host.etcd))
+    return check_reaches_peer(host.etcd, cluster.survivor) + check_inbound()
+
+
+def host_notes(host: Host, cluster: Cluster) -> Iterator[str | Problem]:
+    """Yield what the operator should know about a host before it is changed. None of it stops the run."""
+    yield from unknown_version_notes(host.facts)
+    yield from consistent_index_notes(host.facts)
+    if host.name == cluster.diagnosis.survivor:
+        yield from temporary_space_notes(cluster.run)
+
+
+def check_verdict(diagnosis: HostDiagnosis, expected: Verdict, survivor: str = "") -> list[Problem]:
+    """Return a problem unless the diagnosis has the expected verdict and, if one is given, this survivor."""
+    if expected is Verdict.LOST and (regained := check_quorum_not_regained(diagnosis, "verdict-unexpected")):
+        return regained
+    if diagnosis.verdict is not expected:
+        headline = f"The verdict is {diagnosis.verdict.value}, not {expected.value}."
+    elif survivor and diagnosis.survivor != survivor:
+        headline = f"The survivor is now {diagnosis.survivor or 'undetermined'}, not {survivor}."
+    else:
+        return []
+    advice = list(diagnosis.advice)
+    if expected is Verdict.LOST:
+        advice.append(do_not_force_advice())
+    return [
+        *diagnosis.plan(Repairable).faults,
+        *diagnosis.plan(Performance).speed.failures,
+        Problem("verdict-unexpected", "", "\n".join((headline, *diagnosis.proof)), "\n".join(advice)),
+    ]

@@ -13,14 +13,14 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from enum import Enum
 from functools import cache, partial
-from pathlib import Path
 
 import pytest
 
 from requorum.audit.report.terms import display_name
 from requorum.common.text import visible
-from requorum.plugin import ABORT, LOST, QUORUM, RESTORE, UNDELETE
+from requorum.plugin import ABORT, LOST, QUORUM, RESTORE, UNDELETE, options
 from requorum.plugin.output.layout import flatten
+from requorum.plugin.scheduling.ordering import find_steps_folder
 from requorum.plugin.scheduling.runner import host_of, step_id, step_of, title_of
 from requorum.plugin.site.nodes import site_of
 from requorum.plugin.site.placement import SITE_LABEL
@@ -74,10 +74,14 @@ def _find_step(item: pytest.Item) -> Step | None:
     return step if isinstance(step, Step) else None
 
 
-def _position_of(item: pytest.Item) -> tuple[Path, float]:
+def _deployment_of(item: pytest.Item) -> str:
+    return find_steps_folder(item.path.parent, (options.RUNBOOK, options.CHECKS)) or ""
+
+
+def _position_of(item: pytest.Item) -> tuple[str, float]:
     """Return the sort key of a step. Each kind of deployment has its own folder and its own numbers."""
     step = _find_step(item)
-    return item.path.parent, step.number if step else math.inf
+    return _deployment_of(item), step.number if step else math.inf
 
 
 def _print_procedure(config: pytest.Config, items: Sequence[pytest.Item]) -> None:
@@ -85,8 +89,8 @@ def _print_procedure(config: pytest.Config, items: Sequence[pytest.Item]) -> Non
     if config.option.inventory:
         lines += ["", *_format_table(_rows(config, items))] if items else []
     else:
-        for folder, in_folder in itertools.groupby(items, key=lambda item: item.path.parent):
-            heading = _HEADINGS.get(folder.name, "For etcd on hosts")
+        for folder, in_folder in itertools.groupby(items, key=_deployment_of):
+            heading = _HEADINGS.get(folder, "For etcd on hosts")
             lines += ["", heading, "", *_format_table(_rows(config, list(in_folder)))]
     config.get_terminal_writer().line(visible("\n".join(lines[1:])))
 

@@ -38,7 +38,7 @@ def test_all_steps_are_listed_in_order_without_an_inventory() -> None:
             "runbook/",
             [
                 "For etcd on hosts Step Title Hosts 10 Check the verdict The control node.",
-                "42 Force a new cluster on the survivor The survivor. Only if quorum is lost.",
+                "42 Start the survivor as a cluster of one The survivor. Only if quorum is lost.",
                 "47.3 Set the new member's quota The new members whose quota is raised.",
                 "For a StatefulSet Step Title Hosts",
                 "60 Join as a new member The pods that join as new members.",

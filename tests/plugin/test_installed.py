@@ -54,7 +54,7 @@ def test_the_wheel_has_the_runbook_and_registers_no_pytest_plugin(wheel: Path) -
     with zipfile.ZipFile(wheel) as archive:
         names = set(archive.namelist())
         [entry_points] = [archive.read(name).decode() for name in names if name.endswith("/entry_points.txt")]
-        for pattern in ("runbook/*.py", "checks/*.py", "inventories/*.yaml", "docs/**/*.md", "conftest.py"):
+        for pattern in ("runbook/**/*.py", "checks/*.py", "inventories/*.yaml", "docs/**/*.md", "conftest.py"):
             sources = list(PROJECT.glob(pattern))
             assert sources
             for path in sources:

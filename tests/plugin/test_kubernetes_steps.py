@@ -8,7 +8,7 @@ from requorum.audit.journal.records import ChangeEnded, StepEnded
 from requorum.plugin.output.layout import flatten
 from tests.plugin.small_project import Project
 
-STEPS = Path(__file__).parents[2] / "runbook/test_platform_kubernetes.py"
+STEPS = Path(__file__).parents[2] / "runbook/clients/test_platform_kubernetes.py"
 SURVEY = """
 from requorum.remote import Remote, Result
 from tests.unit import builders

@@ -64,7 +64,7 @@ def test_undo(host):
 SHARED_STEPS = """
 from fake_steps import HERE, test_can_be_undone, test_look, test_survivor
 from requorum.api import ACTS, Role, operations, precondition, step
-from requorum.internal import uncorrected
+from requorum.hosts.procedures.registry import uncorrected
 from requorum.common.problems import Problem
 
 

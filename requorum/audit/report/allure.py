@@ -40,7 +40,7 @@ from requorum.audit.report.model import (
     StepReport,
     WaitReport,
 )
-from requorum.audit.report.terms import display_name
+from requorum.audit.report.terms import BY_HAND, display_name, explain_variables
 from requorum.common.text import command_title, plural, visible
 from requorum.common.times import clock, date_and_clock, duration, milliseconds
 
@@ -178,7 +178,7 @@ class _Writer:
         result.status = _STATUS[step.outcome]
         result.start, result.stop = milliseconds(began), milliseconds(step.ended or self.last)
         result.statusDetails = _reason(step)
-        result.description = visible(step.description) or None
+        result.description = visible(_describe_step(step)) or None
         result.steps = [self.phase(phase) for phase in step.phases]
         self.add_events(result, step.events)
         result.attachments += [self.attachment(order, stream, text) for stream, text in step.printed.items()]
@@ -250,6 +250,14 @@ def _details(phase: PhaseReport) -> StatusDetails | None:
     lines += [f"next: {phase.advice}"] if phase.advice else []
     lines += [f"problem codes: {', '.join(phase.codes)}"] if phase.codes else []
     return StatusDetails(message=visible("\n".join(lines))) if phase.is_failure else None
+
+
+def _describe_step(step: StepReport) -> str:
+    """Return a step's explanation and its commands for an operator. Allure shows an indented block as code."""
+    if not step.by_hand:
+        return step.description
+    commands = "\n".join(f"    {line}" for line in step.by_hand)
+    return "\n\n".join([step.description, f"{BY_HAND}:", commands, explain_variables(step.by_hand)]).strip()
 
 
 def _reason(step: StepReport) -> StatusDetails | None:

@@ -143,7 +143,11 @@ class _Builder:
     def __init__(self, report: Report, planned: Iterable[records.PlannedStep]) -> None:
         self._report = report
         self._steps = {
-            step.step: _Step(StepReport(step.step, step.number, step.title, step.host, step.stage, step.section))
+            step.step: _Step(
+                StepReport(
+                    step.step, step.number, step.title, step.host, step.stage, step.section, by_hand=step.by_hand
+                )
+            )
             for step in planned
         }
         report.steps = [step.report for step in self._steps.values()]

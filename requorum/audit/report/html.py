@@ -27,7 +27,7 @@ from requorum.audit.report.model import (
 )
 from requorum.audit.report.overview import key_facts
 from requorum.audit.report.performance import TICKS, draw_bars
-from requorum.audit.report.terms import display_name
+from requorum.audit.report.terms import BY_HAND, display_name, explain_variables
 from requorum.audit.report.timeline import timeline_of
 from requorum.common import text, times
 
@@ -108,6 +108,7 @@ def _environment() -> Environment:
     )
     environment.tests.update(short_diff=lambda shown: len(shown) <= text.DISPLAY_LIMIT and text.is_diff(shown))
     environment.globals.update(between=times.between, sync_ticks=TICKS)
+    environment.globals.update(by_hand_heading=BY_HAND, explain_variables=explain_variables)
     return environment
 
 

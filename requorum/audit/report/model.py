@@ -138,6 +138,8 @@ class StepReport:
     """The number of the journal record that ends the step."""
     printed: dict[str, str] = field(default_factory=dict)
     """What the step printed, by stream."""
+    by_hand: tuple[str, ...] = ()
+    """The commands with which an operator would do the step."""
 
     @property
     def name(self) -> str:

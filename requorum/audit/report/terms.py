@@ -1,5 +1,7 @@
 """The words for each procedure. They are here because a report is rendered from the journal alone."""
 
+import re
+from collections.abc import Iterable
 from dataclasses import dataclass, replace
 
 
@@ -49,6 +51,25 @@ REPAIR = Terms(
     confirmed="repair",
 )
 TRIAL = Terms("trial", "TRIED", confirmed="trial")
+
+BY_HAND = "By hand, if etcd is a systemd service with its settings in /etc/etcd/etcd.conf"
+"""Introduces a step's commands. They are no record of the run, and fit no other deployment."""
+_VARIABLES = {
+    "NAME": "this member's name",
+    "PEER_URL": "this member's peer URL",
+    "CLIENT_URL": "this member's client URL",
+    "DATA_DIR": "etcd's data directory",
+    "BACKUP": "a directory for this recovery's backups",
+    "SURVIVOR": "the survivor's client URL",
+    "ALL": "the client URLs of all members, with commas between them",
+    "MEMBERS": "NAME=PEER_URL for each member, with commas between them",
+}
+
+
+def explain_variables(commands: Iterable[str]) -> str:
+    """Return a sentence for each shell variable that the operator has to set for a step's commands."""
+    names = set(re.findall(r"\$(\w+)", "\n".join(commands)))
+    return " ".join(f"${name} is {meaning}." for name, meaning in _VARIABLES.items() if name in names)
 
 
 def display_name(name: str) -> str:

@@ -25,6 +25,7 @@ from requorum.hosts.recovery.run import Run
 from requorum.plugin import options
 from requorum.plugin.output.confirm import EarlyResults, SiteSteps
 from requorum.plugin.scheduling.concurrent import bind
+from requorum.plugin.scheduling.ordering import list_step_files
 from requorum.plugin.steps.definition import ATTRIBUTE, Step
 from requorum.plugin.steps.failure import Failure, StepFailedError
 from requorum.plugin.steps.printing import copying_prints, record_prints
@@ -60,7 +61,7 @@ def run_early_steps(config: pytest.Config, run: Run) -> bool:
 
 def import_runbook(config: pytest.Config) -> list[ModuleType]:
     """Import the runbook's files as pytest does, which then finds them imported. Raises what their import raises."""
-    return [importtestmodule(path, config) for path in sorted(options.RUNBOOK.glob("test_*.py"))]
+    return [importtestmodule(path, config) for path in list_step_files(options.RUNBOOK)]
 
 
 def _leading_steps(config: pytest.Config, run: Run) -> Iterator[tuple[Callable[..., None], list[str]]]:

@@ -1,13 +1,13 @@
 """Provide etcd and etcdctl on a host that has them only in a container image, and verify their version."""
 
+from requorum.common.problems import Problem
 from requorum.hosts import operations
 from requorum.hosts.diagnosis.preflight.hosts import check_image_version, host_binary_note
 from requorum.hosts.recovery import paths
 from requorum.hosts.recovery.fixtures.cluster import Cluster
 from requorum.hosts.recovery.host import Host
 from requorum.hosts.recovery.roles import Role
-from requorum.plugin.steps.assertions import require
-from requorum.plugin.steps.step import note, postcondition
+from requorum.plugin.steps.step import note
 from requorum.run.executor import Executor
 
 
@@ -17,23 +17,22 @@ def provide_tools(executor: Executor, host: Host, cluster: Cluster) -> None:
     if (
         facts.has_data
         or cluster.diagnosis.restore
-        or (facts.version_unconfirmed and _needs_version_check(host, cluster))
+        or (facts.version_unconfirmed and needs_version_check(host, cluster))
     ):
         executor.apply(extract)
     elif error := executor.attempt(extract):
         note(f"etcd and etcdctl could not be extracted from the image, but are not needed now: {error}")
 
 
-def verify_image_version(host: Host, cluster: Cluster) -> None:
-    """Require that the extracted etcd suits the cluster, if the survey could not confirm that."""
-    if not _needs_version_check(host, cluster):
-        return
+def check_extracted_version(host: Host, cluster: Cluster) -> list[Problem]:
+    """Return a problem if the etcd that was extracted from the image does not suit the cluster. Otherwise note it."""
     joins = host.name in cluster.run.hosts(Role.INCOMING)
     restores = host.name in cluster.run.hosts(Role.RESTORED)
-    with postcondition("the etcd version in the image is suitable"):
-        facts = host.etcd.read_facts("versions")
-        require(check_image_version(facts, cluster.survivor.surveyed, joins=joins, restores=restores))
+    facts = host.etcd.read_facts("versions")
+    problems = check_image_version(facts, cluster.survivor.surveyed, joins=joins, restores=restores)
+    if not problems:
         note(host_binary_note(facts) or f"The image {facts.image} contains etcd {facts.machine.etcd_version}.")
+    return problems
 
 
 def note_if_tested_without_image(host: Host) -> None:
@@ -42,7 +41,7 @@ def note_if_tested_without_image(host: Host) -> None:
         note("The image's etcd could not be extracted. The test used the host's etcd, which has the same version.")
 
 
-def _needs_version_check(host: Host, cluster: Cluster) -> bool:
+def needs_version_check(host: Host, cluster: Cluster) -> bool:
     """Return whether etcd will be started here although the survey could not confirm its version or the survivor's."""
     unconfirmed, diagnosis = host.facts.version_unconfirmed, cluster.diagnosis
     if host.name == diagnosis.survivor or host.name in cluster.run.hosts(Role.RESTORED):

@@ -15,8 +15,7 @@ from requorum.hosts.diagnosis.verdict.result import HostDiagnosis
 from requorum.hosts.recovery.roles import Role
 from requorum.hosts.recovery.run import Run
 from requorum.inventory import Inventory
-from requorum.plugin.scheduling.concurrent import parameter_names
-from requorum.plugin.steps.definition import ATTRIBUTE, Step
+from requorum.plugin.steps.definition import ATTRIBUTE, Step, parameter_names
 from requorum.plugin.steps.step import StepSkippedError, current_step, note
 from requorum.run.deferred import NO_PRECONDITIONS, DeferredError
 from requorum.run.verdict import Verdict

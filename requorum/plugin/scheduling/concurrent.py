@@ -7,9 +7,7 @@ That skips nothing only if pytest has no say in whether those items run, and no 
 Site steps, other fixtures, marks and another plugin's `pytest_runtest_setup` therefore make a step run host by host.
 """
 
-import inspect
-from annotationlib import Format
-from collections.abc import Callable, Collection, Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from concurrent.futures import Future, wait
 from functools import partial
 
@@ -19,6 +17,7 @@ from requorum.common.threads import start_daemon
 from requorum.plugin.deployments import OF_THE_RUN
 from requorum.plugin.scheduling.ordering import PlaceOf
 from requorum.plugin.site.nodes import site_of
+from requorum.plugin.steps.definition import parameter_names
 from requorum.remote.step_local import own_step
 from requorum.run.base_run import BaseRun
 
@@ -86,11 +85,6 @@ def bind(function: Callable[..., object], kinds: Mapping[str, type], run: BaseRu
         return kinds[name](run, host) if name == "host" else kinds[name](run)
 
     return partial(function, **{name: fixture(name) for name in parameter_names(function)})
-
-
-def parameter_names(function: Callable[..., object]) -> Collection[str]:
-    """Return a step's parameters. Evaluating its annotations could fail or cause an import, so they stay text."""
-    return inspect.signature(function, annotation_format=Format.STRING).parameters.keys()
 
 
 def _is_plain(item: pytest.Function, first: pytest.Function) -> bool:

@@ -10,6 +10,7 @@ from pathlib import Path
 import pytest
 
 from requorum.plugin import options
+from requorum.plugin.deployments import IMPLEMENTATIONS
 from requorum.plugin.steps.definition import ATTRIBUTE, Step
 
 Location = tuple[str, int | None, str]
@@ -76,11 +77,28 @@ def groups_of(plan: Sequence[Placed]) -> tuple[tuple[int, ...], ...]:
     return tuple(groups)
 
 
+@cache  # Every step asks, and the collection is part of the outage.
+def find_steps_folder(directory: Path, roots: tuple[Path, ...]) -> str | None:
+    """Return the `steps_folder` of the deployment that a directory belongs to; None if it is in none of the roots."""
+    resolved = directory.resolve()
+    for root in roots:
+        if resolved.is_relative_to(root):
+            name = str(resolved.relative_to(root))
+            return name if name in IMPLEMENTATIONS else ""
+    return None
+
+
+def list_step_files(directory: Path) -> list[Path]:
+    """Return the files of steps in a directory and in its folders by subject, but not those of other deployments."""
+    paths = directory.rglob("test_*.py")
+    return sorted(path for path in paths if path.relative_to(directory).parts[0] not in IMPLEMENTATIONS)
+
+
 @cache
 def read_steps(directory: Path) -> Mapping[str, Step]:
     """Return the steps in the files of a directory, by name, whether or not pytest has collected them."""
     steps = {}
-    for path in sorted(directory.glob("test_*.py")):
+    for path in list_step_files(directory):
         for value in runpy.run_path(str(path)).values():
             step = getattr(value, ATTRIBUTE, None)
             if isinstance(step, Step):

@@ -3,7 +3,6 @@
 import pickle
 from collections.abc import Callable, Generator, Iterable, Iterator
 from contextlib import contextmanager, suppress
-from functools import cache
 from pathlib import Path
 
 import pytest
@@ -26,7 +25,6 @@ from requorum.common.problems import Problem
 from requorum.common.text import visible
 from requorum.plugin import options
 from requorum.plugin.cluster import ManagedCluster, cluster_of
-from requorum.plugin.deployments import IMPLEMENTATIONS
 from requorum.plugin.outcome import describe_run_changes, describe_step_changes, end_of, has_begun
 from requorum.plugin.output.confirm import EarlyResults
 from requorum.plugin.output.layout import flatten, unique
@@ -34,7 +32,7 @@ from requorum.plugin.run_hooks import hooks_of
 from requorum.plugin.scheduling import barriers, selection
 from requorum.plugin.scheduling.barriers import interrupted_by
 from requorum.plugin.scheduling.concurrent import ConcurrentHosts
-from requorum.plugin.scheduling.ordering import Place
+from requorum.plugin.scheduling.ordering import Place, find_steps_folder
 from requorum.plugin.site import groups
 from requorum.plugin.site.collection import NOWHERE, ORDER, PARAMETERS, SiteCollection
 from requorum.plugin.site.errors import describe_error, locate_error, redact_site_text
@@ -118,7 +116,7 @@ class StepRunner:
         return True if self._is_of_other_deployment(collection_path) else None
 
     def _is_of_other_deployment(self, file: Path) -> bool:
-        steps_folder = _find_steps_folder(file.parent, (options.RUNBOOK, options.CHECKS))
+        steps_folder = find_steps_folder(file.parent, (options.RUNBOOK, options.CHECKS))
         return file.suffix == ".py" and steps_folder not in (None, self.cluster.steps_folder)
 
     def pytest_generate_tests(self, metafunc: pytest.Metafunc) -> None:
@@ -435,17 +433,6 @@ class StepRunner:
 _ALL_ARE_STEPS = "Every test in runbook/ and checks/ must be a step."
 
 
-@cache  # Every step asks, and the collection is part of the outage.
-def _find_steps_folder(directory: Path, roots: tuple[Path, ...]) -> str | None:
-    """Return the `steps_folder` of the deployment that a directory belongs to; None if it is in none of the roots."""
-    resolved = directory.resolve()
-    for root in roots:
-        if resolved.is_relative_to(root):
-            name = str(resolved.relative_to(root))
-            return name if name in IMPLEMENTATIONS else ""
-    return None
-
-
 def title_of(item: pytest.Item) -> str:
     parameters = item.stash.get(PARAMETERS, "")
     return step_of(item).title + (f" ({parameters})" if parameters else "")
@@ -487,4 +474,6 @@ def _planned_steps(items: Iterable[pytest.Item], mode: Mode) -> Iterator[Planned
         elif step.stage or name[:1].isdigit() or not stage:
             stage = step.stage or name
         section = (_as_function(item).obj.__doc__ or "").strip()
-        yield PlannedStep(step_id(item.nodeid), step.number, title_of(item), host_of(item), stage, section)
+        yield PlannedStep(
+            step_id(item.nodeid), step.number, title_of(item), host_of(item), stage, section, step.by_hand
+        )

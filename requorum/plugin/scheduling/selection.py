@@ -10,6 +10,7 @@ import pytest
 from requorum.common.text import plural
 from requorum.plugin.options import usage_error
 from requorum.plugin.outcome import UNCHANGED
+from requorum.plugin.scheduling.ordering import list_step_files
 from requorum.plugin.site import fixtures
 from requorum.plugin.site.nodes import site_of
 
@@ -60,7 +61,7 @@ def require_all_steps(
 
 def _uncollected_steps(directory: Path, collected: Collection[tuple[str, str]]) -> Iterator[tuple[str, str]]:
     """Yield the file and name of each step in the source that was not collected. Only a suspect file is parsed."""
-    for path in sorted(directory.glob("test_*.py")):
+    for path in list_step_files(directory):
         source = path.read_bytes()
         mentioned = re.findall(r"def[\s\\]+(test_\w*)", source.decode(errors="replace"))
         if suspects := {name for name in mentioned if (path.name, name) not in collected}:

@@ -1,6 +1,8 @@
 """What the `step` decorator records about a test function."""
 
-from collections.abc import Collection, Mapping
+import inspect
+from annotationlib import Format
+from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass
 
 from requorum.run.verdict import Verdict
@@ -29,6 +31,7 @@ class Step:
     name: str = ""
     """The function of a shipped step, by which the library knows it. A site step has no name here."""
     once: bool = False
+    by_hand: tuple[str, ...] = ()
 
     @property
     def position(self) -> tuple[float, bool]:
@@ -61,3 +64,8 @@ class SiteRoles:
     """The role of a test without `on`, by the first of these fixtures that it uses."""
     default: str
     """The role of a test that uses none of them."""
+
+
+def parameter_names(function: Callable[..., object]) -> Collection[str]:
+    """Return a step's parameters. Evaluating its annotations could fail or cause an import, so they stay text."""
+    return inspect.signature(function, annotation_format=Format.STRING).parameters.keys()

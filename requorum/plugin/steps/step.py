@@ -1,5 +1,6 @@
 """A step and its phases: preconditions, at most one action, and postconditions, in that order."""
 
+import inspect
 from collections.abc import Callable, Collection, Iterable
 from concurrent.futures import Future, wait
 from contextlib import ExitStack, suppress
@@ -80,6 +81,7 @@ def step(
     stage: str = "",
     read_only: bool = False,
     needs_login: bool = True,
+    by_hand: str = "",
 ) -> Callable[[Function], Function]:
     """Make a test function a step of the runbook.
 
@@ -100,6 +102,7 @@ def step(
         stage: its heading in the report, for a shipped step outside the numbered files that may be the first of a stage.
         read_only: a shipped step that changes nothing, so it may run before the confirmation. Annotate its fixtures.
         needs_login: leave this shipped step out of a run that starts members without etcd's credentials.
+        by_hand: the shell commands with which an operator would do a shipped step, one on each line.
 
     Example:
         @step("Notify the team", before="force_new_cluster")
@@ -128,6 +131,7 @@ def step(
                 read_only,
                 needs_login,
                 function.__name__,
+                by_hand=tuple(inspect.cleandoc(by_hand).splitlines()),
             )
             setattr(function, ATTRIBUTE, definition)
         return function
@@ -160,6 +164,8 @@ class StepContext:
     rollback: Rollback | None = None
     reads: list[Future[Any]] = field(default_factory=list)
     """What `read_ahead` has begun."""
+    declared_reads: dict[Callable[..., object], Callable[[], object]] = field(default_factory=dict)
+    """For each function in the step's `reads` that it has not called yet, what waits for the result."""
     is_site: bool = False
     """The step is site code."""
     is_read_only: bool = False

@@ -6,12 +6,10 @@ A host that is briefly unreachable is polled again. Modes that change nothing re
 import operator
 import time
 from collections.abc import Callable, Sequence
-from contextvars import copy_context
 from typing import TypeVar
 
 from requorum.audit.journal.records import WaitBegan
 from requorum.common.problems import Problem
-from requorum.common.threads import start_daemon
 from requorum.plugin.steps.assertions import ProblemsFoundError, describe_mismatch
 from requorum.plugin.steps.step import current_step
 from requorum.remote import RemoteError
@@ -23,26 +21,6 @@ FIRST_INTERVAL, MAX_INTERVAL = 0.1, 0.5
 """Seconds between polls. The interval grows because each poll adds load to a host that may be struggling."""
 MAX_PERIODS = 10
 """How many timeouts a wait may last while there is progress. A member that never catches up must still fail."""
-
-
-def read_ahead(read: Callable[[], Value]) -> Callable[[], Value]:
-    """Begin a read that does not depend on the next one, and return the function that waits for its result or error.
-
-    That saves a round trip. Do not change a host in between. A run that changes nothing reads only when it is asked.
-
-    Example:
-        read_data = read_ahead(lambda: host.etcd.data)
-        with precondition("etcd is stopped"):
-            assert host.etcd.processes == ()
-        with precondition("the data is readable"):
-            assert not read_data().error
-    """
-    context = current_step()
-    if not context.run.changes:
-        return read
-    future = start_daemon(copy_context().run, read)
-    context.reads.append(future)
-    return future.result
 
 
 def wait_until(condition: Callable[[], object], timeout: float = 30) -> None:

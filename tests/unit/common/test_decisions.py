@@ -30,8 +30,8 @@ from requorum.hosts.procedures.outlook import look_ahead
 from requorum.hosts.procedures.registry import Procedures
 from requorum.hosts.recovery.run import Run
 from requorum.hosts.survey.authentication import LoginCheck
-from requorum.hosts.survey.surveyor import IdleHostError, ReprovisionedError
-from requorum.internal import check_verdict
+from requorum.hosts.survey.errors import IdleHostError, ReprovisionedError
+from requorum.internal._preflight import check_verdict
 from requorum.inventory import load
 from requorum.inventory.decisions import DecisionError, resolve_decisions, with_decisions
 from requorum.inventory.model import Launching
@@ -40,7 +40,7 @@ from requorum.run.causes import Repairable
 from requorum.run.diagnosis import RepairWork
 from requorum.run.performance.findings import Performance
 from requorum.run.unknown import UnreachableHost
-from runbook import test_stale_members
+from runbook.members import test_stale_members
 from tests.unit.builders import (
     data,
     emptied,

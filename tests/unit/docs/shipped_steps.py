@@ -4,6 +4,7 @@ from importlib import import_module
 from pathlib import Path
 from types import ModuleType
 
+from requorum.plugin.scheduling.ordering import list_step_files
 from requorum.plugin.steps.definition import ATTRIBUTE, Step
 
 PROJECT = Path(__file__).parents[3]
@@ -22,11 +23,11 @@ def steps_in(path: Path) -> list[Step]:
 
 
 def steps_of(directory: str) -> list[Step]:
-    steps = [step for path in FILES if path.parent == PROJECT / directory for step in steps_in(path)]
+    steps = [step for path in list_step_files(PROJECT / directory) for step in steps_in(path)]
     return sorted(steps, key=lambda step: step.number)
 
 
 def names_of(directory: str) -> dict[float, str]:
-    modules = [import_file(path) for path in FILES if path.parent == PROJECT / directory]
+    modules = [import_file(path) for path in list_step_files(PROJECT / directory)]
     functions = [one for module in modules for one in vars(module).values() if hasattr(one, ATTRIBUTE)]
     return {getattr(one, ATTRIBUTE).number: one.__name__.removeprefix("test_") for one in functions}

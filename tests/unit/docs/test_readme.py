@@ -3,6 +3,8 @@
 import re
 from pathlib import Path
 
+from requorum.plugin.scheduling.ordering import list_step_files
+
 PROJECT = Path(__file__).parents[3]
 README = (PROJECT / "README.md").read_text(encoding="utf-8")
 PERFORMANCE = (PROJECT / "docs/performance.md").read_text(encoding="utf-8")
@@ -11,7 +13,7 @@ PERFORMANCE = (PROJECT / "docs/performance.md").read_text(encoding="utf-8")
 def test_the_step_is_a_whole_step_of_the_runbook() -> None:
     [step] = re.findall(r"```python\n(@step.*?)\n```", README, re.DOTALL)
     definitions = []
-    for path in PROJECT.glob("runbook/test_*.py"):
+    for path in list_step_files(PROJECT / "runbook"):
         definitions += path.read_text(encoding="utf-8").rstrip().split("\n\n\n")
     assert step in definitions
 

@@ -11,11 +11,12 @@ from pathlib import Path
 
 import pytest
 
+from requorum.plugin.scheduling.ordering import list_step_files
 from tests.unit.docs.shipped_steps import PROJECT, steps_in
 
 RUNBOOK = PROJECT / "runbook"
 NUMBERED_FILES = sorted(RUNBOOK.glob("test_[0-9]*.py"))
-FILE_OF_STEP = {step.number: path for path in RUNBOOK.glob("test_*.py") for step in steps_in(path)}
+FILE_OF_STEP = {step.number: path for path in list_step_files(RUNBOOK) for step in steps_in(path)}
 INTRODUCTION = "Next, only in special cases:"
 COMMENT = re.compile(rf"\n\n# {INTRODUCTION}\n(?:#   .*\n)+")
 
@@ -28,7 +29,7 @@ def comment_after(number: float) -> str:
     for path, steps in groupby(gap, FILE_OF_STEP.__getitem__):
         first, *rest = steps
         numbers = f"{first}-{rest[-1]}" if rest else str(first)
-        entries.append(f"{path.stem.removeprefix('test_')}({numbers})")
+        entries.append(f"{path.parent.name}/{path.stem.removeprefix('test_')}({numbers})")
     if not entries:
         return ""
     # The space before a bracket is added after the wrapping, so that no entry is split.

@@ -8,7 +8,7 @@ import pytest
 from requorum.hosts.facts.network.peers import Link, Outcome
 from requorum.hosts.procedures.start.fixture import Starter
 from requorum.plugin.steps.assertions import ProblemsFoundError
-from runbook import test_stopped_members as steps
+from runbook.members import test_stopped_members as steps
 from tests.unit.builders import THREE, healthy, name, peer, stopped
 from tests.unit.hosts.diagnosis.verdict.stopped_members import diagnosed
 from tests.unit.runbook.idle_steps import without_action

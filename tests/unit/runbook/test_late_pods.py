@@ -6,7 +6,7 @@ from unittest.mock import MagicMock
 import pytest
 
 from requorum.plugin.steps import waiting
-from runbook import test_static_pods
+from runbook.runtimes import test_static_pods
 
 STEPS = [test_static_pods.test_remove_survivor_probe, test_static_pods.test_stop_failing_survivor]
 

@@ -16,15 +16,11 @@ from requorum.hosts.plugin import waiting as host_waiting
 from requorum.hosts.recovery.fixtures.baseline import HostBaseline
 from requorum.internal import Restoration
 from requorum.plugin.steps import waiting
-from runbook import (
-    test_abort,
-    test_forced_copy,
-    test_launcher,
-    test_platform_ansible,
-    test_platform_kubernetes,
-    test_restore,
-    test_stopped_members,
-)
+from runbook.abort import test_abort
+from runbook.clients import test_platform_ansible, test_platform_kubernetes
+from runbook.data import test_restore
+from runbook.members import test_stopped_members
+from runbook.runtimes import test_forced_copy, test_launcher
 from tests.unit.builders import conf, emptied, leaderless, name, names
 from tests.unit.hosts.clients.ansible import ansible_machine as ansible
 from tests.unit.hosts.clients.kubernetes.planned_steps import Plan, stacked

@@ -4,7 +4,6 @@ import inspect
 import subprocess
 from contextlib import nullcontext
 from dataclasses import replace
-from importlib import import_module
 from pathlib import Path, PurePosixPath
 from types import SimpleNamespace
 from typing import Any, get_type_hints
@@ -14,7 +13,8 @@ import pytest
 from requorum.api import EtcdMember, Host, Role, paths, step
 from requorum.hosts.diagnosis.verdict.diagnose import diagnose
 from requorum.hosts.recovery.run import Run
-from requorum.internal import Roles, role
+from requorum.internal import Roles, backups, role
+from requorum.plugin.scheduling.ordering import list_step_files
 from requorum.plugin.site.errors import SiteError
 from requorum.plugin.site.placement import Shipped
 from requorum.plugin.steps.assertions import ProblemsFoundError
@@ -23,12 +23,14 @@ from requorum.remote import LocalRunner
 from requorum.remote.testinfra import TestinfraHost
 from requorum.run.roles import CONTROL_NODE
 from requorum.run.unknown import MissingFactError
-from runbook import test_2_backup, test_5_rejoin, test_stale_members
+from runbook import test_5_rejoin
+from runbook.members import test_stale_members
 from tests.unit.builders import conf, emptied, inventory, leaderless, survey
+from tests.unit.docs.shipped_steps import PROJECT, import_file
 from tests.unit.local_shell import LocalShell
 from tests.unit.runbook.idle_steps import without_action
 
-MODULES = [import_module(f"runbook.{path.stem}") for path in Path(test_2_backup.__file__).parent.glob("test_*.py")]
+MODULES = [import_file(path) for path in list_step_files(PROJECT / "runbook")]
 STEPS = [one for module in MODULES for one in vars(module).values() if hasattr(one, ATTRIBUTE)]
 ON_CONTROL_NODE = (Role.CONTROL_NODE, Role.ANSIBLE, Role.ANY_UNREACHABLE, Role.CONTROL_PLANE)
 
@@ -74,9 +76,9 @@ def test_no_file_of_etcd_may_stay_in_a_joiners_directories(
 def test_a_damaged_backup_is_a_problem_with_a_remedy(tmp_path: Path) -> None:
     (tmp_path / "etcd.conf").write_text("ETCD_NAME=a\n")
     (tmp_path / paths.CHECKSUMS).write_bytes(subprocess.check_output(["sha256sum", "etcd.conf"], cwd=tmp_path))
-    assert test_2_backup.check_copy_intact(local_host(), PurePosixPath(tmp_path)) == []
+    assert backups.check_copy_intact(local_host(), PurePosixPath(tmp_path)) == []
     (tmp_path / "etcd.conf").write_text("ETCD_NAME=b\n")
-    [problem] = test_2_backup.check_copy_intact(local_host(), PurePosixPath(tmp_path))
+    [problem] = backups.check_copy_intact(local_host(), PurePosixPath(tmp_path))
     assert problem.code == "backup-damaged"
     assert "etcd.conf: FAILED" in problem.summary
     assert f"mv -T {tmp_path} " in problem.remedy
@@ -122,9 +124,9 @@ def test_a_role_beside_its_step_selects_hosts_in_inventory_order(tmp_path: Path)
 def test_a_backup_with_the_configuration_of_another_member_is_a_problem() -> None:
     host, backup = local_host(conf=conf(0)), PurePosixPath("/backup/etcd-config-r1")
     host.etcd.conf_in = {backup: conf(0)}.get
-    assert test_2_backup.check_copy_owner(host, backup) == []
+    assert backups.check_copy_owner(host, backup) == []
     host.etcd.conf_in = {backup: conf(1)}.get
-    [problem] = test_2_backup.check_copy_owner(host, backup)
+    [problem] = backups.check_copy_owner(host, backup)
     assert (problem.code, problem.summary) == ("backup-of-other-member", f"{backup} contains the configuration of m1.")
 
 

@@ -9,8 +9,8 @@ from requorum.hosts.procedures.decision import give_verdict
 from requorum.hosts.procedures.manual_force import ManualForceRepair
 from requorum.hosts.recovery.run import Run
 from requorum.plugin.steps.definition import ATTRIBUTE
-from runbook import test_manual_attempts as steps
-from runbook import test_stopped_members
+from runbook.members import test_manual_attempts as steps
+from runbook.members import test_stopped_members
 from tests.unit.builders import emptied, healthy, inventory, members, names, process, stopped, survey
 
 EARLY, START, LATE = (

@@ -27,6 +27,7 @@ from requorum.offline.backups.snapshot_file import read_file
 from requorum.offline.salvage.sources import Replay, Sources
 from requorum.plugin.cluster import Console, ManagedCluster, implementation_for
 from requorum.plugin.scheduling.concurrent import bind
+from requorum.plugin.scheduling.ordering import list_step_files
 from requorum.plugin.steps.definition import ATTRIBUTE, Step
 from requorum.plugin.steps.failure import Failure, StepFailedError
 from requorum.plugin.steps.step import StepContext, StepSkippedError, set_current_step
@@ -268,7 +269,7 @@ def _step_of(function: Callable) -> Step:
 @cache
 def _import_steps(folder: Path) -> list[Callable]:
     functions = []
-    for path in folder.glob("test_*.py"):
+    for path in list_step_files(folder):
         spec = importlib.util.spec_from_file_location(path.stem, path)
         module = importlib.util.module_from_spec(spec)
         spec.loader.exec_module(module)

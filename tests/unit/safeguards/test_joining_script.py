@@ -14,7 +14,7 @@ import pytest
 from requorum.hosts.procedures.scripts.checks import try_fence
 from requorum.hosts.recovery.fixtures.cluster import Cluster
 from requorum.hosts.runtimes.registry import runtime_of
-from runbook import test_launcher
+from runbook.runtimes import test_launcher
 from tests.unit.safeguards import fake_hosts, fake_statefulset, launchers
 from tests.unit.safeguards.deployments import DEPLOYMENTS, FAKES
 from tests.unit.safeguards.fake_hosts import FakeHosts, FakeRemote

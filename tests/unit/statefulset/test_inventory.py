@@ -9,6 +9,7 @@ from requorum.common.request import Request
 from requorum.inventory import InventoryError
 from requorum.inventory.statefulset import Target
 from requorum.plugin import options
+from requorum.plugin.scheduling.ordering import list_step_files
 from requorum.plugin.scheduling.runner import StepRunner
 from tests.unit.statefulset.builders import (
     TARGET,
@@ -84,7 +85,7 @@ def test_each_kind_of_inventory_collects_only_its_own_steps(text, folder, tmp_pa
         for root in (options.RUNBOOK, options.CHECKS):
             collected = {file for file in root.rglob("test_*.py") if not is_ignored(file)}
             assert collected
-            assert collected == set((root / folder).glob("test_*.py"))
+            assert collected == set(list_step_files(root / folder))
             assert not is_ignored(root / folder)
 
 

@@ -99,16 +99,16 @@ def test_a_former_survivor_joins_with_its_wal_moved_aside(
 
     for phase in ("precondition", "action"):
         monkeypatch.setattr(test_5_rejoin, phase, lambda *_, **__: nullcontext(SimpleNamespace(apply=apply)))
-    monkeypatch.setattr(test_5_rejoin, "read_ahead", lambda read: read)
+    for check in ("check_certificates", "check_accepted"):
+        monkeypatch.setattr(test_5_rejoin.joins, check, lambda *_: [])
     etcd = SimpleNamespace(surveyed=surveyed, read_facts=lambda _: replace(surveyed, machine=seen(disk, shell)))
-    authority = SimpleNamespace(problems_now=lambda _: [], check_accepted_by=lambda *_: [])
     cluster = SimpleNamespace(
         survivor=SimpleNamespace(processes=(1,), surveyed=None),
         diagnosis=SimpleNamespace(members=(), verdict=None),
         is_outage_assumed=False,
     )
     with pytest.raises(FirstChangeError):
-        test_5_rejoin.test_join(SimpleNamespace(name="b", facts=surveyed, etcd=etcd), cluster, authority)  # type: ignore[arg-type]
+        test_5_rejoin.test_join.__wrapped__(SimpleNamespace(name="b", facts=surveyed, etcd=etcd), cluster, None)
     assert applied == [[]]
 
 

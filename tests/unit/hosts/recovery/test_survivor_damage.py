@@ -26,7 +26,8 @@ from requorum.hosts.recovery.run import Run
 from requorum.hosts.recovery.survivor_damage import SurvivorInspection, inspection_of
 from requorum.hosts.storage import wal_cache
 from requorum.hosts.survey import damage
-from requorum.internal import _inspection, unchecked_survivor, wait_for_same_data
+from requorum.internal import _inspection
+from requorum.internal._inspection import unchecked_survivor, wait_for_same_data
 from requorum.inventory.model import Host
 from requorum.plugin.steps.assertions import ProblemsFoundError
 from requorum.remote import RemoteError, ssh_commands

@@ -3,13 +3,14 @@
 from collections.abc import Iterator
 from importlib.util import module_from_spec, spec_from_file_location
 
+from requorum.plugin.scheduling.ordering import list_step_files
 from requorum.plugin.steps.definition import ATTRIBUTE, Step
 from tests.unit.plugin.scheduling.runbook_files import RUNBOOK
 
 
 def steps() -> Iterator[tuple[str, Step]]:
     """Yield every step of the runbook with the name of its function."""
-    for path in sorted(RUNBOOK.glob("test_*.py")):
+    for path in list_step_files(RUNBOOK):
         spec = spec_from_file_location(path.stem, path)
         assert spec is not None
         assert spec.loader is not None

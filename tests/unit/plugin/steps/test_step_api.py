@@ -1,5 +1,6 @@
 """`require` and the wait functions inside a step."""
 
+import itertools
 import os
 import threading
 from collections.abc import Iterator
@@ -10,7 +11,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from requorum.api import becomes_true, precondition, require, wait_for, wait_until
+from requorum.api import action, becomes_true, precondition, require, wait_for, wait_until
 from requorum.audit.journal.records import WaitBegan
 from requorum.common.problems import Problem
 from requorum.common.wording import LogAdvice
@@ -21,6 +22,7 @@ from requorum.hosts.plugin.waiting import wait_for_members, wait_until_healthy
 from requorum.hosts.recovery.run import Run
 from requorum.plugin.steps import waiting
 from requorum.plugin.steps.failure import StepFailedError
+from requorum.plugin.steps.reads import declarable, reads
 from requorum.plugin.steps.step import StepContext, set_current_step
 from requorum.remote import RemoteError
 from tests.unit.builders import inventory, leaderless, name, stopped, survey
@@ -44,18 +46,45 @@ def test_require_passes_without_problems() -> None:
         require([])
 
 
-def test_a_read_ahead_runs_meanwhile_and_fails_the_phase_that_needs_it() -> None:
+def test_a_declared_read_runs_meanwhile_and_fails_the_phase_that_needs_it() -> None:
     has_begun = threading.Event()
 
-    def read() -> None:
+    @declarable
+    def read_data(host):
         has_begun.set()
-        raise RemoteError("a", expected="its data", found="no answer", advice="Rerun.")
+        raise RemoteError(host, expected="its data", found="no answer", advice="Rerun.")
 
-    read_data = waiting.read_ahead(read)
-    with precondition("etcd is stopped"):
+    @reads(read_data)
+    def step(host):
+        with precondition("etcd is stopped"):
+            assert has_begun.wait(30)
+        with precondition("the data is readable"):
+            read_data(host)
+
+    with pytest.raises(StepFailedError, match="its data"):
+        step(host="a")
+
+
+@pytest.mark.parametrize(("acts_first", "expected"), [(False, [1, 2]), (True, [2, 3])])
+def test_a_declared_read_is_used_once_and_never_after_the_action(acts_first, expected) -> None:
+    counter, has_begun, answers = itertools.count(1), threading.Event(), []
+
+    @declarable
+    def count():
+        number = next(counter)
+        has_begun.set()
+        return number
+
+    @reads(count)
+    def step():
         assert has_begun.wait(30)
-    with pytest.raises(StepFailedError, match="its data"), precondition("the data is readable"):
-        read_data()
+        if acts_first:
+            with action("change something"):
+                pass
+        answers.extend([count(), count()])
+
+    step()
+    assert answers == expected
 
 
 def test_the_failure_block_of_require() -> None:

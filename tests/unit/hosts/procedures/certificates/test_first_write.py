@@ -14,7 +14,7 @@ from requorum.hosts.plugin.postponing import JOIN, find_subject
 from requorum.hosts.procedures.quota.procedure import FreeSpace
 from requorum.plugin.steps.definition import ATTRIBUTE
 from requorum.plugin.steps.failure import Failure
-from runbook import test_certificates, test_expiring_certificates, test_wrong_certificates
+from runbook.certificates import test_certificates, test_expiring_certificates, test_wrong_certificates
 from tests.unit.builders import emptied, healthy, leaderless, name, names, stopped
 from tests.unit.hosts.procedures.certificates.renewals import ALL_EXPIRING, renewal
 from tests.unit.hosts.procedures.certificates.tls_runs import KEY, run_for, use_tls, valid  # noqa: F401

@@ -22,7 +22,7 @@ from requorum.hosts.recovery.roles import Role
 from requorum.hosts.recovery.run import Run
 from requorum.run.diagnosis import RepairWork
 from requorum.run.verdict import Verdict
-from runbook import test_wrong_certificates as steps
+from runbook.certificates import test_wrong_certificates as steps
 from tests.unit.builders import (
     conf,
     data,

@@ -18,8 +18,8 @@ from requorum.hosts.procedures.certificates.operations import roll_back
 from requorum.hosts.procedures.certificates.procedure import CertificateRepair
 from requorum.hosts.procedures.restart_order import PAUSE_NOTICE
 from requorum.run.verdict import Verdict
-from runbook import test_expiring_certificates as steps
-from runbook.test_wrong_certificates import faulty_certificates
+from runbook.certificates import test_expiring_certificates as steps
+from runbook.certificates.test_wrong_certificates import faulty_certificates
 from tests.unit.builders import healthy, member, names, stopped
 from tests.unit.hosts.procedures.certificates.renewals import ALL_EXPIRING, expiring, renewal
 from tests.unit.hosts.procedures.certificates.tls_runs import KEY, codes, run_for, use_tls  # noqa: F401

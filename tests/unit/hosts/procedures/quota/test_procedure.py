@@ -17,7 +17,7 @@ from requorum.hosts.recovery.fixtures.baseline import HostBaseline
 from requorum.hosts.recovery.run import Run
 from requorum.run.performance.findings import Relief
 from requorum.run.verdict import Verdict
-from runbook import test_full_quota as steps
+from runbook.data import test_full_quota as steps
 from tests.unit.builders import data, emptied, healthy, leaderless, names, process, stopped
 from tests.unit.hosts.procedures.quota.full_members import (
     FULL,

@@ -11,7 +11,8 @@ from requorum.etcd.api.responses import Status
 from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.plugin import failed_join
 from requorum.hosts.recovery.joins.join import Learner
-from requorum.internal import Join, _join
+from requorum.internal import _join
+from requorum.internal._join import Join
 from requorum.remote import UnexpectedOutputError
 from requorum.run.change import Change
 from tests.unit.builders import conf, healthy, members, name, node

@@ -31,7 +31,7 @@ def test_no_probe_is_restored_while_a_member_is_unhealthy(monkeypatch: pytest.Mo
     """With two of three members healthy, restarting one would stop all writes. Since etcdctl 3.3 the probe would kill both."""
     from importlib.util import module_from_spec, spec_from_file_location
 
-    spec = spec_from_file_location("test_static_pods", RUNBOOK / "test_static_pods.py")
+    spec = spec_from_file_location("test_static_pods", RUNBOOK / "runtimes/test_static_pods.py")
     assert spec is not None
     assert spec.loader is not None
     close = module_from_spec(spec)

@@ -15,7 +15,7 @@ from requorum.api import (
     step,
     wait_until,
 )
-from requorum.internal import Roles, force_copy_again, role, roll_back_join
+from requorum.internal import Roles, forced_start, role, roll_back_join
 
 
 @role
@@ -42,7 +42,7 @@ def test_learn_settings(host: Host, cluster: Cluster) -> None:
 
     def roll_back(executor: Executor) -> str:
         trial.add_to_run()
-        return roll_back_join(host.etcd, cluster, executor, lambda: force_copy_again(cluster))
+        return roll_back_join(host.etcd, cluster, executor, lambda: forced_start.force_copy_again(cluster))
 
     with action("start etcd once, read its settings, and fence the host", rollback=roll_back) as executor:
         members = cluster.survivor.read_facts("members").members

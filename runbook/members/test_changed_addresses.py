@@ -15,7 +15,7 @@ from requorum.api import (
     step,
     wait_until_healthy,
 )
-from requorum.internal import Roles, check_reaches_peer, role
+from requorum.internal import Roles, preflight, role
 
 
 @role
@@ -46,7 +46,7 @@ def test_new_peer_urls(host: Host, cluster: Cluster) -> None:
     """A member that works must not be listed with URLs at which its peers cannot reach it."""
     with precondition("the other members can reach the advertised peer URLs"):
         peers = [cluster.member(name) for name in cluster.diagnosis.members if name != host.name]
-        require([problem for peer in peers for problem in check_reaches_peer(peer, host.etcd)])
+        require([problem for peer in peers for problem in preflight.check_reaches_peer(peer, host.etcd)])
 
 
 @step(36, "Write the host's new address", on=moved_and_idle, when=ACTS, parallel=True, stage="3 remove members")

@@ -24,8 +24,8 @@ from requorum.internal import (
     ClientBaselines,
     Roles,
     check_unmarked_survivor,
+    host_state,
     liveness_probe,
-    remove_partial_copies,
     role,
 )
 
@@ -176,7 +176,7 @@ def test_remove_marker_after_abort(host: Host, cluster: Cluster) -> None:
     with action("remove the extracted tools, incomplete copies and the recovery marker") as executor:
         tool_removals = operations.image_tools.remove_tools(host.facts)
         executor.apply(tool_removals)
-        remove_partial_copies(executor, host.facts)
+        host_state.remove_partial_copies(executor, host.facts)
         executor.apply(operations.restore.remove_upload(host.facts, cluster.backup.directory))
         executor.apply(operations.marker.remove_marker_after_abort(host.facts))
     with postcondition("the host has neither a recovery marker nor extracted tools"):

@@ -22,9 +22,9 @@ from requorum.internal import (
     check_copy_complete,
     check_not_forced,
     check_ownership,
-    check_reaches_peer,
     copy_data,
     is_stopped,
+    preflight,
     role,
     with_wrong_owner,
 )
@@ -73,7 +73,7 @@ def test_can_reach_peers(host: Host, cluster: Cluster) -> None:
     """The diagnosis has checked the binary, the disk, the ports and the certificates."""
     with precondition("the host can reach the peer port of every other member"):
         peers = [cluster.member(name) for name in cluster.diagnosis.members if name != host.name]
-        if blocked := [problem for peer in peers for problem in check_reaches_peer(host.etcd, peer)]:
+        if blocked := [problem for peer in peers for problem in preflight.check_reaches_peer(host.etcd, peer)]:
             require(Starter(cluster).check_network() or blocked)
 
 

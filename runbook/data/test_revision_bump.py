@@ -1,8 +1,7 @@
-"""Raise the survivor's revision, so that clients such as Kubernetes refresh their caches."""
+"""Raise the revision of a survivor that has already served. The ordinary bump is step 41.7."""
 
 from requorum.api import (
     FROM_SURVIVOR,
-    LOST,
     Cluster,
     Executor,
     Host,
@@ -22,31 +21,6 @@ from requorum.internal import BumpCheck, Roles, check_not_forced, not_compared_n
 def bumped_late(roles: Roles) -> set[str]:
     """Select the survivor if its revision can be bumped only after it has served."""
     return set(roles.hosts(Role.BUMPED)) - set(roles.hosts(Role.FORCED_ON_COPY))
-
-
-@step(41.7, "Force and bump a copy of the data", on=Role.FORCED_ON_COPY, when=LOST)
-def test_force_and_bump_copy(host: Host, cluster: Cluster) -> None:
-    """A client that has seen a higher revision would miss events. After the bump its watch ends with "compacted".
-
-    Step 42 starts etcd on this copy, so no client sees the revision before the bump. An abort discards the copy.
-    A copy that step 24 has begun in the background is used if it was made from the data that the survivor has now.
-    """
-    bump = BumpCheck(cluster)
-    with precondition("etcd is stopped on the survivor", after=40, otherwise=host.etcd.unexpected_start_advice):
-        assert host.etcd.processes == ()
-    with action(
-        "force a new cluster on a copy in a sandbox etcd, and raise its revision", otherwise=bump.advice
-    ) as executor:
-        executor.apply_together(operations.fence.fence_host(host.facts))
-        if not host.facts.advisor.edits_settings:  # An earlier run may have staged a copy without a bump.
-            executor.apply(operations.bump.discard_unused(host.facts))
-        try:
-            executor.apply(bump.stage_forced_copy())
-        except Exception:  # The copy may have filled the disk.
-            executor.attempt(operations.bump.discard(host.facts, cluster.recovery))
-            raise
-    with postcondition("the copy is compacted at a revision that is higher by the bump"):
-        assert bump.staged_revision() > bump.record.bump
 
 
 @step(47.5, "Bump the revision", on=bumped_late, when=FROM_SURVIVOR)
