@@ -3,7 +3,7 @@
 import shlex
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Literal
+from typing import ClassVar, Literal
 
 from requorum.common import progress
 from requorum.etcd.api.responses import Member, MemberList
@@ -37,7 +37,7 @@ _PEER_FLAGS = (
 class LeaderChange(ClusterChange):
     voters: tuple[str, ...]
     """The pods among which the leader is sought."""
-    not_planned = ("voters",)
+    not_planned: ClassVar[tuple[str, ...]] = ("voters",)
 
     def _leader(self, session: Session) -> Etcdctl:
         return session.leader(self.workload, self.voters)
