@@ -83,7 +83,8 @@ def test_stop_survivor(host: Host, cluster: Cluster) -> None:
     when=LOST,
     by_hand="""
         # etcd has no command for this. If the survivor had to be killed, or has restarted since quorum was lost,
-        # the flag can lose writes and leave members that differ. In that case, always make the copy of step 41.7.
+        # --force-new-cluster can leave members with different data. Make the copy of step 41.7 then, even without a bump.
+        # Either way, the last writes may be lost.
     """,
 )
 @reads(forced_start.read_data)
@@ -173,9 +174,9 @@ def test_force_and_bump_copy(host: Host, cluster: Cluster) -> None:
     when=LOST,
     destructive=True,
     by_hand="""
-        [ -d "$DATA_DIR/copy" ] || echo ETCD_FORCE_NEW_CLUSTER=true >> /etc/etcd/etcd.conf
-        [ ! -d "$DATA_DIR/copy" ] || { mv "$DATA_DIR/member" "$BACKUP/" && mv "$DATA_DIR/copy/member" "$DATA_DIR/"; }
-        systemctl start etcd
+        if [ -d "$DATA_DIR/copy/member" ]; then \\
+          mv "$DATA_DIR/member" "$BACKUP/" && mv "$DATA_DIR/copy/member" "$DATA_DIR/" && rmdir "$DATA_DIR/copy"; \\
+        else echo ETCD_FORCE_NEW_CLUSTER=true >> /etc/etcd/etcd.conf; fi && systemctl start etcd
     """,
 )
 @reads(forced_start.find_unfenced, forced_start.check_survivor_data)
@@ -269,8 +270,8 @@ def test_restart_without_force(host: Host, cluster: Cluster) -> None:
     committed until etcd has elected itself.
     """
     # If the operator has forced this member, and the quorum needs it as it is, step 58.4 or 58.6 removes the flag.
-    has_served_all_along = forced_start.is_flag_removed_later(host, cluster)
-    if not has_served_all_along:
+    keeps_manual_flag = forced_start.is_flag_removed_later(host, cluster)
+    if not keeps_manual_flag:
         with action("remove the fence and --force-new-cluster, and restart etcd unless a later step does") as executor:
             settle = operations.bump.settle(host.facts)  # Only after an interrupted bump.
             # `rm` the drop-ins of the forced start and of the fence, and run `systemctl daemon-reload`.
@@ -282,14 +283,14 @@ def test_restart_without_force(host: Host, cluster: Cluster) -> None:
         with postcondition("--force-new-cluster is not configured, and not in use unless a later step restarts etcd"):
             facts = replace(facts, processes=()) if keeps_running else host.etcd.read_facts("unit", "process")
             require(forced_start.check_not_forced(facts))
-    if forced_start.is_full(cluster) and not has_served_all_along:
+    if forced_start.is_full(cluster) and not keeps_manual_flag:
         with postcondition("the survivor serves a linearizable read", otherwise=host.etcd.log_advice):
             wait_until_healthy(host.etcd)
     else:
         advice = host.etcd.log_advice_with("If it reports NOSPACE, rerun. The new run frees space.")
         with postcondition("the survivor accepts writes", otherwise=advice):
             wait_until_writable(host.etcd)
-            if not has_served_all_along:
+            if not keeps_manual_flag:
                 note("The cluster accepts writes again.", topic="writable")
 
 

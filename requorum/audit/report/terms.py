@@ -52,7 +52,7 @@ REPAIR = Terms(
 )
 TRIAL = Terms("trial", "TRIED", confirmed="trial")
 
-BY_HAND = "By hand, if etcd is a systemd service with its settings in /etc/etcd/etcd.conf"
+BY_HAND = "By hand, if etcd is a systemd service with its settings in /etc/etcd/etcd.conf and no separate WAL directory"
 """Introduces a step's commands. They are no record of the run, and fit no other deployment."""
 _VARIABLES = {
     "NAME": "this member's name",
