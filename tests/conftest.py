@@ -84,9 +84,10 @@ def _fetch_outside_of_the_checkout(tmp_path_factory):
 
 @pytest.fixture(autouse=True)
 def _fetch_to_own_directory(_fetch_outside_of_the_checkout):
-    """No test may find the copies of another one. The directory exists only once a run has needed it."""
+    """No test may find the copies or the runs of another one. The directories exist only once a run has needed them."""
     with pytest.MonkeyPatch.context() as patch:
         patch.setenv("REQUORUM_FETCH_DIR", f"{os.environ['REQUORUM_FETCH_DIR']}-{uuid.uuid4().hex[:8]}")
+        patch.setenv("XDG_STATE_HOME", f"{os.environ['REQUORUM_FETCH_DIR']}-state")
         yield
 
 

@@ -42,9 +42,9 @@ def git_url(directory: Path) -> str:
     for name in _call("git", "ls-files", "-z", "--cached", "--others", "--exclude-standard", directory=PROJECT).split(
         "\0"
     ):
-        if (PROJECT / name).is_file() and not name.startswith("tests/"):
+        if name and (PROJECT / name).exists() and not name.startswith("tests/"):
             (directory / name).parent.mkdir(parents=True, exist_ok=True)
-            shutil.copy(PROJECT / name, directory / name)
+            shutil.copy(PROJECT / name, directory / name, follow_symlinks=False)
     git = ("git", "-c", "user.name=test", "-c", "user.email=test@example.com", "-c", "commit.gpgsign=false")
     for arguments in (("init",), ("add", "."), ("commit", "-m", "Copy the working tree")):
         _call(*git, *arguments, directory=directory)

@@ -124,7 +124,9 @@ def as_argument(path: object) -> str:
 
 def command_like(argv: Sequence[str], mode: str, inventory: str) -> str:
     """Return the command for a mode and an inventory, in the form of a recorded command line."""
-    return Request(inventory=inventory, typed=tuple(argv)).command(mode)
+    folders = (PurePath(word) for word in argv[1:] if PurePath(word).name in ("runbook", "checks"))
+    project = next((str(folder.parent) for folder in folders if len(folder.parts) > 1), "")
+    return Request(inventory=inventory, typed=tuple(argv), project=project).command(mode)
 
 
 def repeated(argv: Sequence[str]) -> str:
@@ -163,7 +165,9 @@ def subcommand(arguments: str) -> str:
 
 def own_prefixes() -> tuple[str, ...]:
     """Return how the commands of Requorum that this run advises can begin."""
-    return (subcommand(""),) if is_command() else (subcommand(""), "pytest runbook/", "pytest checks/")
+    if is_command():
+        return (subcommand(""),)
+    return subcommand(""), *(Request(project=_current.project).command(mode) for mode in ("recovery", "checks"))
 
 
 def _without_path(argv: Sequence[str]) -> list[str]:

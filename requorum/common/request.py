@@ -1,5 +1,6 @@
 """What the operator has asked for on the command line, as one value."""
 
+import os
 import re
 import shlex
 from collections.abc import Sequence
@@ -78,6 +79,8 @@ class Request:
     ask_pass: bool = False
     ask_become_pass: bool = False
     allow_untested_version: bool = False
+    project: str = ""
+    """The directory that has the runbook/ and checks/ for pytest; empty if it is the working directory."""
     typed: tuple[str, ...] = ()
     """The command line of `requorum`, which begins with `COMMAND` or `MODULE`. Empty if the operator typed `pytest`."""
 
@@ -119,9 +122,9 @@ class Request:
 
     def command(self, mode: str) -> str:
         """Return the command that makes this request in a mode, in the form that the operator typed."""
-        ours, pytests = MODES[mode]
+        ours, (folder, *flags) = MODES[mode]
         program = program_of(self.typed)
-        words = [*program, *ours] if program else ["pytest", *pytests]
+        words = [*program, *ours] if program else ["pytest", os.path.join(self.project, folder), *flags]
         if self.inventory:
             words += ["-i" if program else "--inventory", self.inventory, *self.inherited_arguments]
         if mode not in ("checks", "abort"):

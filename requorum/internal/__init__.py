@@ -1,6 +1,6 @@
 """What the shipped steps and checks on hosts need beyond `requorum.api`. Any release may change these names.
 
-Each private module of this package has what the ordinary steps need for one subject, such as `backups`. They are here
+Each module of this package has what the ordinary steps need for one subject, such as `backups`. They are here
 because only this package may combine several subjects.
 
 Few runs need the lazy names. pytest looks at every name in a file of steps, which would import them, so a step writes
@@ -83,12 +83,6 @@ from requorum.hosts.recovery.trials import requirement_notes, try_requirements
 from requorum.hosts.recovery.upgrade import verify_upgrade
 from requorum.hosts.runtimes.static_pod import probe as liveness_probe
 from requorum.hosts.runtimes.static_pod.probe import probe_needs_all_members
-from requorum.internal import _backups as backups
-from requorum.internal import _forced_start as forced_start
-from requorum.internal import _host_state as host_state
-from requorum.internal import _inspection as inspections
-from requorum.internal import _join as joins
-from requorum.internal import _preflight as preflight
 from requorum.plugin.site.skipping import SiteProblems
 from requorum.plugin.steps.checks import verify_settings, verify_size, verify_speed
 from requorum.plugin.steps.reads import reads

@@ -1,6 +1,5 @@
 """Register the plugins of a run in its controller, in a worker or in a simulation."""
 
-import gc
 import pickle
 import sys
 import warnings
@@ -24,18 +23,13 @@ from requorum.plugin.plans import simulation as plan_simulation
 from requorum.plugin.run_hooks import hooks_of
 from requorum.plugin.scheduling import barriers
 from requorum.plugin.scheduling.runner import StepRunner
-from requorum.plugin.scheduling.scheduler import Gate
-from requorum.plugin.site.allure import AllureRecorder
-from requorum.plugin.site.collection import SiteCollection
-from requorum.plugin.site.groups import add_groups
-from requorum.plugin.site.skipping import check_skipped, find_problems
+from requorum.plugin.session import NAME, activate, import_sites, start_steps
+from requorum.plugin.site.skipping import check_skipped
 from requorum.plugin.site.trial import find_tried
-from requorum.plugin.state import RUN
 from requorum.remote import early_login
 from requorum.remote.dialler import TIMEOUT_SECONDS
 from requorum.run.lock import share_lock
 
-NAME = "requorum-steps"
 _USUAL_MEMBERS = 5
 """The most workers for an inventory that leaves it to the survey to find the members."""
 _SWITCH_SECONDS = 0.0005
@@ -49,7 +43,7 @@ def start_controller(config: pytest.Config, mode: Mode, request: Request, invent
     plan_approval.load(config, request.plan_file, inventory)
     # In a plan, each step sees the simulated effects of the earlier ones, so they must share one process.
     options.bound_workers(config, 1 if mode == "plan" else len(inventory.step_host_names) or _USUAL_MEMBERS)
-    sites = _load_sites(config, mode, inventory)
+    sites = import_sites(config, mode, inventory)
     if mode != "checks":
         check_skipped(request.decisions.skip_step, sites)
     tried = find_tried(request.run_step, sites)
@@ -62,7 +56,7 @@ def start_controller(config: pytest.Config, mode: Mode, request: Request, invent
     config.option.basetemp = config.option.basetemp or str(options.private_directory(config) / "workers")
     controller = Controller(config, mode, request, inventory)
     controller.run.local_state.put(tried)
-    _activate(config, controller, sites)
+    activate(config, controller, sites)
 
 
 def _log_in_during_imports(config: pytest.Config, inventory: Inventory) -> None:
@@ -103,43 +97,3 @@ def start_simulation(config: pytest.Config) -> None:
         implementation_for(run.inventory)
     invocation.remember(run.request)
     start_steps(config, StepRunner(config, run))
-
-
-def start_steps(config: pytest.Config, steps: StepRunner) -> None:
-    """Make this session run steps on a survey that it has been given."""
-    _activate(config, steps, _load_sites(config, steps.mode, steps.run.inventory))
-
-
-def _load_sites(config: pytest.Config, mode: Mode, inventory: Inventory) -> SiteCollection | None:
-    """Import the site's steps, if the inventory has any."""
-    if not (inventory.steps or inventory.groups):
-        return None
-    with quick_imports():
-        roles = implementation_for(inventory).site_roles
-    if roles is None:  # `create_run` refuses site steps where they cannot run.
-        return None
-    roles = add_groups(roles, inventory)
-    if not inventory.steps:
-        return None
-    sites = SiteCollection(config, mode, inventory, roles)
-    sites.register_hooks(config)
-    return sites
-
-
-def _activate(config: pytest.Config, steps: StepRunner, sites: SiteCollection | None) -> None:
-    config._inicache["verbosity_assertions"] = 2  # never truncate a failure, even if pytest.ini is not in use
-    gc.freeze()  # everything imported so far lives until exit, so garbage collection can skip it
-    config.stash[RUN] = steps.run
-    config.pluginmanager.register(steps, NAME)
-    if sites:
-        steps.sites = sites
-        steps.run.local_state.put(find_problems(sites))
-        config.pluginmanager.register(sites)
-        config.pluginmanager.register(AllureRecorder(steps.run))
-    hooks_of(steps.run).register_plugins(config)
-    if hasattr(config, "workerinput"):
-        config.pluginmanager.register(Gate(config, steps.place_of), barriers.NAME)
-    else:
-        blocks_on_failure = steps.mode not in ("preconditions", "checks")
-        leader = barriers.Barriers(config, steps.place_of, blocks_on_failure, steps.interrupt)
-        config.pluginmanager.register(leader, barriers.NAME)

@@ -11,7 +11,7 @@ import pytest
 lazy from xdist.workermanage import WorkerController
 
 from requorum.audit.journal.file import JOURNAL_REMEDY, JournalError
-from requorum.audit.journal.records import Mode, StepOutcome
+from requorum.audit.journal.records import Mode, StepEnded, StepOutcome
 from requorum.audit.report.terms import display_name
 from requorum.common import invocation
 from requorum.common.request import Request
@@ -29,6 +29,7 @@ from requorum.plugin.outcome import (
     describe_run_changes,
     end_of,
     has_begun,
+    list_serving,
     outcome,
     tally,
 )
@@ -65,6 +66,8 @@ from requorum.run.copies import encrypt_leftovers, settle_copies
 from requorum.run.description import Description
 from requorum.run.diagnosis import SETTLE_SECONDS, Diagnosis
 from requorum.run.lock import take_lock
+from requorum.run.open_recoveries import forget_runs, link_earlier_runs, remember_run
+lazy from requorum.plugin.site.last_steps import LastSteps, describe_outcome
 
 WORKER_INPUT_KEY, CACHES_KEY = "requorum_run", "requorum_wal"
 """The keys under which xdist passes the run and the fetched WAL segments to a worker."""
@@ -109,6 +112,7 @@ class Controller(StepRunner):
         self._copies = ""
         self._stop = Stop()
         self._evidence = Evidence(config, run, self._write, is_verbose=self._is_verbose)
+        self._is_confirmed = False
         self._has_ended = self._has_shown_state = self._has_shown_ending = False
 
     @property
@@ -166,6 +170,7 @@ class Controller(StepRunner):
         run = self.run
         may_change = run.changes and not self._config.option.collectonly
         run.begin()
+        link_earlier_runs(run)
         if may_change:
             take_lock(run, seconds=LOCK_SECONDS)
             self._evidence.render_killed_runs()
@@ -198,6 +203,7 @@ class Controller(StepRunner):
             self._plan_summary = plan_summary(run)
             self._plan_writer = PlanWriter(self._config, run, self.sites)
         if may_change and run.acts:
+            remember_run(run)
             self._confirm_unless_refused()
 
     def _confirm_unless_refused(self) -> None:
@@ -213,6 +219,7 @@ class Controller(StepRunner):
             resurvey_if_stale(run)
         self._approval.require(self.sites)
         run.create_backup_folder()
+        self._is_confirmed = True
 
     def _check_locks(self, *, may_change: bool) -> None:
         run = self.run
@@ -314,14 +321,54 @@ class Controller(StepRunner):
         if self.run.changes and self.run.acts:
             should_serve = self._procedure.must_end_serving and not session.testsfailed
             final = None if self._stopped else self._final_diagnosis(wait_for_election=should_serve)
+        if session.exitstatus == pytest.ExitCode.NO_TESTS_COLLECTED and self.run.has_only_pending_steps:
+            session.exitstatus = pytest.ExitCode.OK  # Only last steps are pending.
+        self._note_stop()
+        if self._is_confirmed and self.sites:
+            self._run_last_steps(final, int(session.exitstatus))
+        code = self._end(final, status=int(session.exitstatus))
+        if session.exitstatus in (pytest.ExitCode.OK, pytest.ExitCode.TESTS_FAILED, pytest.ExitCode.INTERRUPTED):
+            session.exitstatus = code
+
+    def _note_stop(self) -> None:
+        """Note the failures, and the site steps in which the run has stopped."""
         stopped_in = [report.nodeid for report in self._cut_short or self._failed]
         site_steps = self.sites.name_steps(stopped_in) if self.sites else ()
         leader = cast(barriers.Barriers, self._config.pluginmanager.get_plugin(barriers.NAME))
         failed = leader.in_order(self._failed)
         self._stop = Stop(list(filter(None, map(failure_of, failed))), site_steps=site_steps)
-        code = self._end(final, status=int(session.exitstatus))
-        if session.exitstatus in (pytest.ExitCode.OK, pytest.ExitCode.TESTS_FAILED, pytest.ExitCode.INTERRUPTED):
-            session.exitstatus = code
+
+    def _run_last_steps(self, final: Diagnosis | None, status: int) -> None:
+        """Run the site steps with `last=True`. A further Ctrl-C ends them, so that one that hangs cannot cost the report."""
+        run = self.run
+        try:
+            if not tally(run.journal).last:
+                return
+            ended = outcome(run, final, stopped=self._stopped or bool(self._cut_short), status=status)
+        except JournalError:
+            return  # No change is made unrecorded. The end of the run reports it.
+
+        def find_members() -> tuple[str, ...] | None:
+            with suppress(RemoteError):
+                return ended.healthy if final else list_serving(self.cluster.diagnose_at_end())
+            return None
+
+        run.local_state.put(describe_outcome(run, with_next_step(ended, run, self._stop), find_members))
+        session = LastSteps(self._config)
+        if self._stopped:
+            self._write(labelled("waiting", "The site's last steps still run. Press Ctrl-C again to skip them."))
+        try:
+            signals.accept_again()
+            if session.run() == pytest.ExitCode.INTERRUPTED:
+                self.interrupt()
+            signals.ignore()
+        except KeyboardInterrupt:
+            self.interrupt()
+        self._failed += session.failed
+        self._note_stop()
+        with suppress(JournalError):
+            for step in tally(run.journal).last:
+                run.journal.add(StepEnded(step.step, step.host, "blocked", "not started: the last steps were stopped"))
 
     def _settle_copies(self) -> str:
         """Encrypt the fetched copies if the inventory has recipients, and return where they are."""
@@ -423,6 +470,8 @@ class Controller(StepRunner):
             self.run.journal.add(self._last_record)
         except JournalError as error:
             self._write_error("The outcome is missing from the journal.", error)
+        if self.run.changes and ended.exit == 0 and not ended.missing and not self._config.option.collectonly:
+            forget_runs(self.run)
         if self._follower is not None:
             self._follower.stop()
         if not self._config.option.collectonly:

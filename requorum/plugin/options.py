@@ -26,6 +26,7 @@ from requorum.inventory import Inventory, InventoryError, find_duplicates, find_
 from requorum.inventory.decisions import DecisionError, resolve_decisions, with_decisions
 from requorum.inventory.problem import quoted
 from requorum.plugin.output.layout import wrap
+from requorum.plugin.own_repository import TYPED_PATH, with_own_steps
 
 PROJECT = bundle.ROOT
 """The checkout or its installed copy. pytest's rootdir cannot be used: an inventory in another directory can move it."""
@@ -267,9 +268,20 @@ def plain_request(config: pytest.Config) -> Request:
     interpreted = ("inventory", "restore", "to_revision", "undelete", "run_step")
     names = {field.name for field in fields(Request)} & {option.attribute for option in OPTIONS.values()}
     values = {name: getattr(config.option, name) for name in names if name not in interpreted}
-    return Request(
-        typed=invocation.current().typed, **{name: given for name, given in values.items() if given is not None}
-    )
+    given = {name: value for name, value in values.items() if value is not None}
+    return Request(typed=invocation.current().typed, project=_find_project(config), **given)
+
+
+def _find_project(config: pytest.Config) -> str:
+    """Return the directory above the typed runbook/ or checks/; empty if it is the working directory."""
+    here = config.invocation_params.dir.resolve()
+    if TYPED_PATH in config.stash:
+        project = Path(config.stash[TYPED_PATH]).parent
+    elif bundle.IS_INSTALLED and not os.path.lexists(here / "runbook") and not os.path.lexists(here / "checks"):
+        return ""  # The short form works here too, and adds no steps.
+    else:
+        project = PROJECT
+    return "" if (here / project).resolve() == here else str(project)
 
 
 def request_of(config: pytest.Config) -> tuple[Request, Inventory]:
@@ -324,7 +336,8 @@ def request_of(config: pytest.Config) -> tuple[Request, Inventory]:
         run_step=_steps_to_try(config),
         identities=tuple(map(str, identities)),
     )
-    return request, with_decisions(inventory.with_identities(identities), decisions)
+    inventory = with_own_steps(inventory.with_identities(identities), config)
+    return request, with_decisions(inventory, decisions)
 
 
 def _find_excluded(config: pytest.Config, name: str) -> str:
@@ -461,10 +474,7 @@ def _is_revision(text: str) -> bool:
 
 def reports_of(config: pytest.Config) -> Path:
     """Return the directory that contains the runs' directories."""
-    chosen: str | None = config.option.reports
-    if chosen or invocation.is_command() or bundle.IS_INSTALLED:
-        return (config.invocation_params.dir / (chosen or "reports")).resolve()
-    return PROJECT / "reports"
+    return (config.invocation_params.dir / (config.option.reports or "reports")).resolve()
 
 
 def private_directory(config: pytest.Config) -> Path:

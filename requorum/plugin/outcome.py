@@ -54,7 +54,9 @@ class Tally:
     blocked: int = 0
     interrupted: int = 0
     left_out: int = 0
-    """Planned steps that have no result in the journal."""
+    """Planned steps that have no result in the journal, apart from the last steps."""
+    last: list[PlannedStep] = field(default_factory=list)
+    """The site steps with `last=True` that have no result yet."""
     changed: int = 0
     """Changes that were applied, or were attempted and failed."""
     unknown: int = 0
@@ -105,7 +107,9 @@ def tally(journal: Journal) -> Tally:
     total.inherited_tasks = list_inherited_tasks(earlier, passed_steps)
     total.changed = sum(change.result in ("done", "failed") for change in log.changes)
     total.simulated = [change for change in log.changes if change.result == "planned"]
-    total.left_out, total.unknown = len(unfinished), len(log.unresolved)
+    total.last = [step for step in unfinished.values() if step.is_last]
+    total.left_out = len(unfinished) - len(total.last)
+    total.unknown = len(log.unresolved)
     total.unknown_changes = [title_of(change.shown) for change in log.unresolved]
     return total
 
@@ -154,7 +158,7 @@ def outcome(run: BaseRun, final: Diagnosis | None, *, stopped: bool, refused: st
         status: pytest's own exit status.
     """
     total, first, procedure = tally(run.journal), run.diagnosis, cluster_of(run).procedures.leading
-    serving = final.members if final is not None and _is_serving(final) else ()
+    serving = list_serving(final) if final is not None else ()
     too_slow = first.plan(Performance).too_slow if first and not total.changed else frozenset()
     # The final survey may have seen a member between two of its exits.
     healthy = tuple(name for name in serving if name not in total.exited and name not in too_slow)
@@ -242,6 +246,11 @@ def _is_skipped_for_fault(diagnosis: Diagnosis | None, total: Tally) -> bool:
     return diagnosis.verdict is not Verdict.HEALTHY or bool(diagnosis.problems or diagnosis.missing)
 
 
+def list_serving(diagnosis: Diagnosis) -> tuple[str, ...]:
+    """Return the members that serve clients."""
+    return diagnosis.members if _is_serving(diagnosis) else ()
+
+
 def _is_serving(diagnosis: Diagnosis) -> bool:
     return diagnosis.verdict in _SERVING and not diagnosis.down
 
@@ -272,8 +281,8 @@ def _unsuccessful(
         return "failed", FAILED, [*count, "A step failed, and the other steps continued.", FIX]
     if failed:
         return "failed", FAILED, ["A step failed, and the run did not finish.", FIX]
-    if total.left_out:
-        skipped = f"{plural(total.left_out, 'planned step')} did not run."
+    if total.left_out or total.blocked:
+        skipped = f"{plural(total.left_out + total.blocked, 'planned step')} did not run."
         return "failed", FAILED, [skipped, "If a pytest plugin skips tests, disable it."]
     return None
 

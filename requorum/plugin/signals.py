@@ -35,6 +35,12 @@ def ignore() -> None:
         signal.signal(number, signal.SIG_IGN)
 
 
+def accept_again() -> None:
+    """Let Ctrl-C and SIGTERM interrupt again after `ignore`."""
+    signal.signal(signal.SIGINT, signal.default_int_handler)
+    signal.signal(signal.SIGTERM, _interrupt)
+
+
 def ignore_hang_up() -> None:
     """Go on if the terminal closes. The programs that are started from now on inherit that."""
     signal.signal(signal.SIGHUP, signal.SIG_IGN)

@@ -16,6 +16,12 @@ from requorum.run.base_run import BaseRun
 from requorum.run.verdict import Verdict
 lazy from requorum.audit.report.enclosure import find_earlier_runs
 
+_WITHOUT_WRITES = (Verdict.LOST, Verdict.RESTORE, Verdict.RESTARTABLE)
+
+
+class MissingRuns(list[str]):
+    """The earlier runs of the recovery whose journals this machine does not have, in `Run.local_state`."""
+
 
 def history_of(run: BaseRun) -> SiteHistory:
     """Return what a run has inherited."""
@@ -29,10 +35,21 @@ def list_pending(run: BaseRun) -> tuple[PlannedStep, ...]:
     return history_of(run).pending.get("abort" if run.mode == "abort" else "recovery", ())
 
 
-def recall_history(run: BaseRun, continued: Collection[str]) -> SiteHistory:
-    """Return what a surveyed run inherits. `continued` are the recoveries that it continues according to the markers."""
+def recall_history(run: BaseRun, continued: Collection[str], *, is_maintenance: bool) -> SiteHistory:
+    """Return what a surveyed run inherits.
+
+    Args:
+        continued: the recoveries that it continues according to the markers.
+        is_maintenance: the survey shows only work on a healthy cluster. A resumed run goes by its first run instead,
+            because that work may have left a member stopped. But once writes have stopped, it is an outage.
+    """
     diagnosis = run.current_diagnosis
-    new = SiteHistory(verdict=diagnosis.verdict.value)
+    history = _find_history(run, continued, SiteHistory(diagnosis.verdict.value, is_maintenance=is_maintenance))
+    return replace(history, is_maintenance=False) if diagnosis.verdict in _WITHOUT_WRITES else history
+
+
+def _find_history(run: BaseRun, continued: Collection[str], new: SiteHistory) -> SiteHistory:
+    diagnosis = run.current_diagnosis
     histories = _read_histories(run.folder)
     if run.request.is_for_healthy_cluster:  # Trials belong to no recovery, and have a memory of their own.
         trial = next((history for history in histories if history.verdict == Verdict.HEALTHY.value), new)

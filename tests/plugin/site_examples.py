@@ -1,4 +1,4 @@
-"""The examples of docs/guides/extend.md, and strict fakes of the pager and the Alertmanager that they call."""
+"""The examples of docs/guides/extend.md, and strict fakes of the pager, the chat and the Alertmanager that they call."""
 
 import json
 import re
@@ -16,28 +16,34 @@ PAGE = Path(__file__).parents[2] / "docs/guides/extend.md"
 
 
 def write_examples(directory: Path) -> None:
-    """Write each Python block of the page to the path in its first line."""
+    """Write each Python block of the page to the path in its first line, below the directory's site/."""
     blocks = re.findall(r"```python\n(# (\S+)\n.*?)```", PAGE.read_text(), re.DOTALL)
     assert len(blocks) == 2
     for source, path in blocks:
-        (directory / path).parent.mkdir(parents=True, exist_ok=True)
-        (directory / path).write_text(source)
+        file = directory / "site" / path
+        file.parent.mkdir(parents=True, exist_ok=True)
+        file.write_text(source)
 
 
 @dataclass
 class Services:
-    """The state of both fakes."""
+    """The state of the fakes."""
 
     variables: dict[str, str] = field(default_factory=dict)
     """The environment in which the example finds them."""
     down: set[str] = field(default_factory=set)
     """Any of "pager" and "alertmanager"."""
     pages: list[str] = field(default_factory=list)
+    posts: list[str] = field(default_factory=list)
+    """What the chat has received."""
     silences: dict[str, str] = field(default_factory=dict)
     """The state of each silence, by its ID."""
 
     def answer(self, method: str, path: str, body: Any) -> tuple[int, object]:
         """Return the status and the body. Raises KeyError, TypeError or ValueError for a malformed request."""
+        if (method, path) == ("POST", "/chat/hook"):
+            self.posts.append(body["text"])
+            return 200, "ok"
         if ("pager" if path == "/pager/hook" else "alertmanager") in self.down:
             return 503, "down"
         if (method, path) == ("POST", "/pager/hook"):
@@ -63,7 +69,7 @@ class Services:
 
 @contextmanager
 def serving() -> Iterator[Services]:
-    """Serve both fakes on loopback."""
+    """Serve the fakes on loopback."""
     services = Services()
 
     class Handler(BaseHTTPRequestHandler):
@@ -84,6 +90,7 @@ def serving() -> Iterator[Services]:
     with HTTPServer(("127.0.0.1", 0), Handler) as server:
         url = f"http://127.0.0.1:{server.server_port}"
         services.variables = {"PAGER_WEBHOOK": f"{url}/pager/hook", "ALERTMANAGER_URL": url, "no_proxy": "127.0.0.1"}
+        services.variables["CHAT_WEBHOOK"] = f"{url}/chat/hook"
         thread = threading.Thread(target=server.serve_forever, args=(0.05,))
         thread.start()
         try:

@@ -243,12 +243,13 @@ class Project:
     started: list[Started] = field(default_factory=list)
     part: str = "runbook/"
     """The path that is given to pytest."""
+    inventory: str = "inventory.yaml"
     is_verbose: bool = False
     """Every run gets `-v`."""
 
     def _arguments(self, *args: str) -> tuple[str, ...]:
         reports = () if "--reports" in args else ("--reports", str(self.reports))
-        return (self.part, "--inventory=inventory.yaml", *reports, *["-v"] * self.is_verbose, *args)
+        return (self.part, f"--inventory={self.inventory}", *reports, *["-v"] * self.is_verbose, *args)
 
     def _variables(self, verdict: str, faults: Mapping[str, str]) -> dict[str, str]:
         """Return the environment variables of a run. The project's directory is on the import path."""

@@ -50,7 +50,7 @@ def files_in(directory: Path) -> set[Path]:
     return {path for path in directory.rglob("*") if path.is_file()}
 
 
-def test_the_wheel_has_the_runbook_and_registers_no_pytest_plugin(wheel: Path) -> None:
+def test_the_wheel_has_the_runbook_and_one_small_pytest_plugin(wheel: Path) -> None:
     with zipfile.ZipFile(wheel) as archive:
         names = set(archive.namelist())
         [entry_points] = [archive.read(name).decode() for name in names if name.endswith("/entry_points.txt")]
@@ -60,8 +60,8 @@ def test_the_wheel_has_the_runbook_and_registers_no_pytest_plugin(wheel: Path) -
             for path in sources:
                 assert archive.read(f"requorum/_bundle/{path.relative_to(PROJECT)}") == path.read_bytes()
     assert "requorum/py.typed" in names
-    assert entry_points.split() == ["[console_scripts]", "requorum", "=", "requorum.cli:main"]
-    assert {name.partition("/")[0] for name in names if ".dist-info/" not in name} == {"requorum"}
+    assert "requorum = requorum.cli:main" in entry_points
+    assert {name.partition("/")[0] for name in names if ".dist-info/" not in name} == {"requorum", "pytest_requorum.py"}
     assert [name for name in names if name.endswith(".pyc")] == []
 
 
@@ -127,16 +127,67 @@ def assert_other_project_is_unaffected(venv: Path, directory: Path) -> None:
         "    assert not any(map(importlib.util.find_spec, ('tests', 'lab', 'runbook')))\n"
     )
     call(venv, directory, "python -m pytest checks/ --inventory=x").assert_output(0, "1 passed")
+    (directory / "conftest.py").unlink()
+    call(venv, directory, "python -m pytest checks/").assert_output(0, "1 passed")
 
 
 def test_another_pytest_project_is_unaffected(venv: Path, tmp_path: Path) -> None:
     assert_other_project_is_unaffected(venv, tmp_path)
 
 
+OWN_STEP = 'from requorum.api import step\n@step("Page the team", before="verdict")\ndef test_page(pager): pass\n'
+OWN_CHECK = 'def test_own():\n    """The shop is ready."""\n'
+OWN_SETTINGS = "[pytest]\naddopts = -m slow\npython_files = check_*.py\nnorecursedirs = data\nfilterwarnings = error\n"
+
+
+def write_repository(directory: Path) -> None:
+    files = {
+        "runbook/test_page.py": OWN_STEP,
+        "checks/test_own.py": OWN_CHECK,
+        "conftest.py": "import pytest\n@pytest.fixture\ndef pager(): pass\n",
+        "pytest.ini": OWN_SETTINGS,
+    }
+    for name, text in files.items():
+        (directory / name).parent.mkdir(parents=True, exist_ok=True)
+        (directory / name).write_text(text)
+
+
+@pytest.mark.parametrize("options", ["", " -n 2"])
+def test_pytest_works_in_a_directory_without_steps(venv: Path, here: Path, options: str) -> None:
+    result = call(venv, here, f"python -m pytest runbook/ --inventory prod.yaml --confirm prod{options}")
+    result.assert_output(REFUSED, "[host-unreachable]", f"report {here}/reports/prod/")
+    assert list(installs.site_packages(venv).glob("requorum/plugin/**/*-pytest-*.pyc")) == []
+
+
+@pytest.mark.parametrize("folder", ["", "ops/"])
+def test_pytest_runs_a_repositorys_checks_and_prints_commands_that_work(venv: Path, here: Path, folder: str) -> None:
+    write_repository(here / folder)
+    result = call(venv, here, f"python -m pytest {folder}checks/ --inventory prod.yaml -v")
+    advised = f"pytest {folder}runbook/ --plan --inventory prod.yaml"
+    result.assert_output(FAILED, "The shop is ready", advised)
+    call(venv, here, f"python -m {advised}").assert_output(REFUSED, "[host-unreachable]")
+    result = call(venv, here, f"python -m pytest {folder}runbook --inventory prod.yaml --run-step no_such_step")
+    result.assert_output(4, "page (in ")
+
+
+def test_part_of_a_repositorys_checks_is_refused_with_advice(venv: Path, here: Path) -> None:
+    write_repository(here)
+    call(venv, here, "python -m pytest checks/test_own.py --inventory prod.yaml").assert_output(4, "add `-k NAME`")
+
+
+def test_the_command_names_the_steps_that_the_inventory_leaves_out(venv: Path, here: Path) -> None:
+    write_repository(here)
+    call(venv, here, "requorum plan -i prod.yaml").assert_output(REFUSED, f"The steps in {here} do not run")
+    (here / "prod.yaml").write_text(f"{INVENTORY}steps: [.]\n")
+    assert "do not run" not in call(venv, here, "requorum plan -i prod.yaml").flat
+
+
 def test_a_git_url_installs_a_working_command(tmp_path: Path, here: Path) -> None:
     venv = installs.with_borrowed_dependencies(tmp_path / "venv", installs.git_url(tmp_path / "repository"))
     call(venv, here, "requorum plan -i prod.yaml").assert_output(REFUSED, "[host-unreachable]")
     call(venv, here, "requorum explain host-unreachable").assert_output(0, "host-unreachable")
+    write_repository(here)
+    call(venv, here, "python -m pytest checks/ --inventory prod.yaml -v").assert_output(FAILED, "The shop is ready")
 
 
 def test_an_editable_install_uses_the_checkouts_runbook(tmp_path: Path, here: Path) -> None:

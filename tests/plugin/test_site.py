@@ -111,17 +111,16 @@ def test_the_example_creates_no_silence_after_the_recovery(project: Project, ser
     project.run().assert_output(1, "503", "Silence the shop's alert")
     assert project.applied == ORDER
     services.down.clear()
-    project.run(verdict="healthy").assert_output(0, "The recovery has already ended.")
-    assert services.silences == {}
-
-
-def test_the_example_removes_its_silence_on_abort(sites: Sites, project: Project, services: Services) -> None:
-    project.run(at_30_a="cut before").assert_output(2)
-    assert list(services.silences.values()) == ["active"]
-    with (project.folder / "conftest.py").open("a") as conftest:
-        conftest.write(f"inspection._continued = lambda run: {{{sites.run_directory.name!r}: 'ada@desk'}}\n")
-    project.run("--abort").assert_output(0)
+    project.run(verdict="healthy").assert_output(0)
     assert list(services.silences.values()) == ["expired"]
+    assert [post.partition(".")[0] for post in services.posts] == ["etcd: failed", "etcd: recovered"]
+
+
+def test_the_example_removes_its_silence_after_ctrl_c(project: Project, services: Services) -> None:
+    project.run(at_30_a="cut before").assert_output(2)
+    assert list(services.silences.values()) == ["expired"]
+    [post] = services.posts
+    assert post.startswith("etcd: interrupted. The run was interrupted. Data loss: ")
 
 
 def test_trials_of_the_example_share_their_memory(project: Project, services: Services) -> None:
@@ -136,7 +135,8 @@ def test_a_failed_site_step_stops_the_recovery(sites: Sites, project: Project, s
     services.down.add("pager")
     project.run().assert_output(1, "503", "test_shop.py:12", "UNKNOWN")
     assert project.applied == ["20 b", "20 c"]
-    assert project.records(ChangeEnded)[-1].result == "failed"
+    assert [change.result for change in project.records(ChangeEnded)][-3:] == ["failed", "done", "done"]
+    assert list(services.silences.values()) == ["expired"]
 
 
 # Collection
@@ -243,7 +243,7 @@ MISTAKES = {
         "No shipped step is named 'survivr'. Did you mean survivor",
     ),
     "nowhere": ("@step('Title')\ndef test_x(): pass", "@step needs a place"),
-    "twice": ("@step(21, after='look')\ndef test_x(): pass", "only one of a number, before= and after="),
+    "twice": ("@step(21, after='look')\ndef test_x(): pass", "only one of a number, before=, after= and last=True"),
     "negative": ("@step(-1)\ndef test_x(): pass", "must be positive"),
     "bare": ("@step\ndef test_x(): pass", "@step needs arguments"),
     "role": ("@step(21, on='all')\ndef test_x(): pass", "on='all' is not a role"),

@@ -1,6 +1,7 @@
 """Pending site steps, `once=True` and the fixture `memory`, over several runs of the small project."""
 
 import json
+import os
 from pathlib import Path
 
 import pytest
@@ -297,3 +298,75 @@ def test_store(memory, index):
     expected = ["printable string", "not JSON", "not JSON", "limit is 4096", "would change it", *["like a secret"] * 3]
     assert [words for words, end in zip(expected, ends, strict=True) if words not in end.reason] == []
     assert incident.sites.project.records(Remembered) == []
+
+
+# Another reports directory
+
+
+@pytest.mark.parametrize("has_marker", [True, False])
+def test_a_run_finds_the_earlier_ones_in_another_reports_directory(incident: Incident, has_marker: bool) -> None:
+    project = incident.sites.project
+    incident.run(broken="restart-b").assert_output(1)
+    first = incident.first
+    project.reports = incident.sites.base / "other reports"
+    if has_marker:  # The marker names the recovery, even if the inventory has changed.
+        inventory = project.folder / "inventory.yaml"
+        (project.folder / "edited.yaml").write_text(f"# edited\n{inventory.read_text()}")
+        project.inventory = "edited.yaml"
+    incident.run(verdict="lost" if has_marker else "healthy", marker=first * has_marker).assert_output(0)
+    assert incident.work == (RESTARTS if has_marker else ["restart-b"])
+    assert json.loads((incident.sites.run_directory / "summary.json").read_text())["earlier_runs"] == [first]
+    if not has_marker:  # The fake survey does not take over a marker's recovery.
+        assert list(Path(os.environ["XDG_STATE_HOME"]).glob("requorum/recoveries/small/*/*")) == []
+
+
+def test_another_cluster_of_the_same_name_inherits_nothing(incident: Incident) -> None:
+    project = incident.sites.project
+    incident.run(broken="restart-b").assert_output(1)
+    project.reports = incident.sites.base / "other reports"
+    (project.folder / "other.yaml").write_text(
+        (project.folder / "inventory.yaml").read_text().replace(".0.0.", ".0.1.")
+    )
+    project.inventory = "other.yaml"
+    incident.run(verdict="healthy").assert_output(0, "HEALTHY")
+    assert incident.work == []
+
+
+def test_the_confirmation_names_the_steps_that_repeat_without_the_earlier_runs(incident: Incident) -> None:
+    result = incident.run(marker="20270101T000000Z")
+    result.assert_output(
+        0, "is not on this machine (20270101T000000Z)", 'will repeat, even if they have already run: "Page".'
+    )
+
+
+# Work on a healthy cluster
+
+OPTING_IN = """
+@step("Page", before="survivor", when=ACTS)
+def test_page():
+    with action("page"):
+        work("page")
+
+@step("Log", before="survivor", when=ACTS, maintenance=True)
+def test_log():
+    with action("log"):
+        work("noted")
+
+@step("Announce", last=True)
+def test_announce():
+    with action("announce"):
+        work("announce")
+"""
+
+
+def test_work_on_a_healthy_cluster_runs_only_the_steps_that_opt_in(incident: Incident) -> None:
+    incident.write(OPTING_IN)
+    with (incident.sites.project.folder / "conftest.py").open("a") as conftest:
+        conftest.write("inspection.is_maintenance = lambda run: run.diagnosis.verdict is Verdict.UNFINISHED\n")
+    result = incident.run(verdict="unfinished", broken="noted=ctrl-c")
+    assert "Page" not in result.output
+    # The interrupted work has left a member stopped, which is still no outage. A lost quorum is one.
+    incident.run(verdict="degraded", marker=incident.first).assert_output(0)
+    assert incident.work == ["noted"]
+    incident.run(verdict="lost", marker=incident.first).assert_output(0)
+    assert incident.work == ["page", "noted", "announce"]

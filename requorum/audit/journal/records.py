@@ -475,6 +475,8 @@ class PlannedStep:
     """The step's docstring."""
     by_hand: tuple[str, ...] = ()
     """The commands with which an operator would do the step without Requorum."""
+    is_last: bool = False
+    """It is a site step that runs once the run's outcome is known."""
 
 
 @dataclass(frozen=True)
@@ -504,6 +506,8 @@ class SiteHistory:
     """The IDs of the steps that `once=True` does not repeat, each with the reason."""
     memory: dict[str, str] = field(default_factory=dict)
     """The latest `Remembered.value` of each name."""
+    is_maintenance: bool = False
+    """Those runs have only worked on a healthy cluster."""
 
 
 @dataclass(frozen=True)

@@ -18,6 +18,7 @@ from requorum.hosts.diagnosis.verdict.result import HostDiagnosis
 from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.facts.without_member import KUBEADM_JOIN, HostWithoutMember, emptied_hosts
 from requorum.hosts.procedures.decision import check_reports, decide, find_problems, give_verdict
+from requorum.hosts.procedures.maintenance import is_maintenance
 from requorum.hosts.procedures.outlook import look_ahead
 from requorum.hosts.procedures.overtaken import end_overtaken_repairs
 from requorum.hosts.procedures.performance import correct_activities, correct_positions, list_given_up, measure_members
@@ -41,10 +42,11 @@ from requorum.hosts.survey.retired import as_retired
 from requorum.inventory.amend import advise_hosts_block, advise_retirement
 from requorum.run.diagnosis import SETTLE_SECONDS
 from requorum.run.earlier_runs import outline_earlier_runs, read_earlier_flags
+from requorum.run.open_recoveries import link_earlier_runs
 from requorum.run.performance.assessment import add_performance
 from requorum.run.performance.findings import Performance, Relief
 from requorum.run.performance.procedure import describe_defragmentation
-from requorum.run.site_history import history_of, list_pending, recall_history
+from requorum.run.site_history import MissingRuns, history_of, list_pending, recall_history
 from requorum.run.unknown import UnreachableHost
 from requorum.run.verdict import Verdict
 
@@ -377,12 +379,14 @@ def record_survey(run: Run) -> None:
         state = member_state(facts)
         run.journal.add(HostSurveyed(name, is_reached, describe_host(facts), state, is_without_member, data))
     continued = _continued(run) if run.changes or run.mode == "plan" else {}  # A plan states the same loss.
+    link_earlier_runs(run, continued)
     if run.inventory.steps:
-        history = run.local_state.put(recall_history(run, _continued(run)))
+        history = run.local_state.put(recall_history(run, _continued(run), is_maintenance=is_maintenance(run)))
         if list_pending(run) and run.is_idle and run.mode != "checks":  # No marker is left of that recovery.
             run.recovery = history.recoveries[-1]
             continued = {run.recovery: ""}
     outlines = outline_earlier_runs(run.folder, continued)
+    run.local_state.put(MissingRuns(outline.run for outline in outlines if outline.availability == "missing"))
     if outlines:
         run.diagnosis = replace(
             run.current_diagnosis, possible_loss=run.current_diagnosis.possible_loss.recall(outlines)

@@ -51,6 +51,8 @@ class Repair(Procedure):
     """The names of the test functions that do so."""
     corrects: ClassVar[Collection[str]] = ()
     """The codes of the preflight problems that it corrects on its hosts, and that therefore do not stop the run."""
+    is_maintenance: ClassVar[bool] = False
+    """While every member serves, this repair is planned work rather than the answer to a failure."""
 
     terms = REPAIR
 

@@ -23,6 +23,8 @@ from requorum.run.verdict import Verdict
 class SettingRepair(Repair):
     """A repair that stops each of its members, edits its settings and starts it again."""
 
+    is_maintenance = True
+
     @abstractmethod
     def edit(self, facts: HostFacts) -> list[Change]:
         """Write the values for etcd's next start. Raises MissingFactError if they cannot be written."""

@@ -7,7 +7,7 @@ from collections.abc import Iterator, Sequence
 import pytest
 
 from requorum.audit.journal.legacy import NOT_ASKED
-from requorum.audit.journal.records import CONFIRMATION, Confirmed, Record
+from requorum.audit.journal.records import CONFIRMATION, Confirmed, PlannedStep, Record
 from requorum.common import invocation
 from requorum.common.wording import Routine
 from requorum.etcd.versions import capabilities
@@ -20,12 +20,13 @@ from requorum.plugin.screens.plan import show_plan
 from requorum.plugin.signals import STOP_SIGNALS, ignore_hang_up
 from requorum.plugin.site.names import StepName, describe_skip
 from requorum.plugin.site.pending import describe_pending
+from requorum.plugin.site.selection import is_selected
 from requorum.plugin.steps.definition import Step
 from requorum.plugin.steps.failure import Failure
 from requorum.remote.errors import AdvisedError
 from requorum.run.base_run import BaseRun
-from requorum.run.description import DATA_LOSS, NOT_BINDING, Item
-from requorum.run.site_history import history_of
+from requorum.run.description import DATA_LOSS, NOT_BINDING, WARNING, Item
+from requorum.run.site_history import MissingRuns, history_of
 
 FRESH_SECONDS = 5.0
 """For this long a survey counts as current, unless another run has been on the hosts."""
@@ -96,11 +97,12 @@ def _items(run: BaseRun) -> Iterator[Item]:
     pending = [step for step in run.pending_steps if not StepName.parse(step.step).find_skip(skipped)]
     yield from (("Pending", line) for line in describe_pending(run, pending))
     skips = [("Skipped", f"{describe_skip(given)}, because of `--skip-step`.") for given in skipped]
+    defined = sorted(run.local_state.get(SiteSteps) or (), key=lambda step: step.number)
+    steps = [step for step in defined if is_selected(step, run) and (not step.on or run.hosts(step.on))]
     if run.has_only_pending_steps:
+        yield from _describe_site_steps(run, steps, pending)
         yield from skips
         return
-    defined = sorted(run.local_state.get(SiteSteps) or (), key=lambda step: step.number)
-    steps = [step for step in defined if procedures.leading.selects(step.when) and (not step.on or run.hosts(step.on))]
     for procedure in procedures.active:
         yield from procedure.consequences()
     if run.inventory.decisions and not procedures.leading.terms.is_rollback:
@@ -108,16 +110,33 @@ def _items(run: BaseRun) -> Iterator[Item]:
     yield from hooks_of(run).describe_commands()
     yield from hooks_of(run).describe_client_changes()
     yield from procedures.leading.exceptions()
-    listed = {(step.number, step.title) for step in pending}
-    for step in steps:
-        if (step.number, step.title) not in listed:
-            remark = ", unless an earlier run has done it" if step.once and history_of(run).done else ""
-            yield "Site step", f"{step.number} {step.title}{remark}"
+    yield from _describe_site_steps(run, steps, pending)
     yield from skips
     if steps and not procedures.leading.terms.is_rollback:
         yield "", f"{invocation.name('abort')} does not undo what site steps change."
     for procedure in procedures.active:
         yield from procedure.closing(has_site_steps=bool(steps))
+
+
+def _describe_site_steps(run: BaseRun, steps: Sequence[Step], pending: Sequence[PlannedStep]) -> Iterator[Item]:
+    """Yield the site steps that are not listed as pending, and those that may repeat although they run once."""
+    listed = {(step.number, step.title) for step in pending}
+    for step in steps:
+        if (step.number, step.title) not in listed:
+            remark = ", unless an earlier run has done it" if step.once and history_of(run).done else ""
+            if step.last:
+                remark += ", at the end, whatever happens"
+            yield "Site step", f"{step.number} {step.title}{remark}"
+    missing = run.local_state.get(MissingRuns)
+    if steps and missing:
+        titles = ", ".join(f'"{step.title}"' for step in steps if step.once)
+        repeated = f" These steps will repeat, even if they have already run: {titles}." if titles else ""
+        yield (
+            WARNING,
+            f"An earlier run of this recovery is not on this machine ({', '.join(missing)}), "
+            f"so what its site steps did and remembered is unknown.{repeated}"
+            + (" To leave one out, add `--skip-step NAME`." if titles else ""),
+        )
 
 
 def _broken_locks(run: BaseRun) -> Iterator[Item]:

@@ -3,8 +3,8 @@
 pytest sets up one item at a time. So the call of the step's first item runs the function for every host, and waits for
 all of them. Each further item then goes through pytest as usual, and its call only returns or raises its host's result.
 
-That skips nothing only if pytest has no say in whether those items run, and no fixture to set up or tear down for them.
-Site steps, other fixtures, marks and another plugin's `pytest_runtest_setup` therefore make a step run host by host.
+A shipped step gets Requorum's fixtures directly, and a site step has its fixtures set up early. Another plugin's
+`pytest_runtest_setup` could skip an item, so it makes every step run host by host.
 """
 
 from collections.abc import Callable, Mapping, Sequence
@@ -16,8 +16,10 @@ import pytest
 from requorum.common.threads import start_daemon
 from requorum.plugin.deployments import OF_THE_RUN
 from requorum.plugin.scheduling.ordering import PlaceOf
+from requorum.plugin.site.early_fixtures import set_up_early
 from requorum.plugin.site.nodes import site_of
-from requorum.plugin.steps.definition import parameter_names
+from requorum.plugin.site.repetition import find_repetition
+from requorum.plugin.steps.definition import ATTRIBUTE, DECLARATION, parameter_names
 from requorum.remote.step_local import own_step
 from requorum.run.base_run import BaseRun
 
@@ -48,7 +50,10 @@ class ConcurrentHosts:
         place, items = self._place_of(first), first.session.items
         if not place.parallel or not self._is_enabled(first.config):
             return []
-        same = [item for item in items[items.index(first) :] if self._place_of(item).batch == place.batch]
+        later = (item for item in items[items.index(first) :] if item not in self._results)
+        same = [item for item in later if self._place_of(item).batch == place.batch]
+        if site_of(first):
+            return _prepare_site_group(first, same[1:])
         group = [item for item in same if isinstance(item, pytest.Function) and _is_plain(item, first)]
         return group if len(group) == len(same) > 1 else []
 
@@ -65,7 +70,12 @@ class ConcurrentHosts:
     def run(self, group: Sequence[pytest.Function], call: Call) -> None:
         """Run every item of the group, whose first is set up, and wait for all. An interruption leaves the threads running."""
         kinds = {name: type(value) for name, value in group[0].funcargs.items()}
-        bodies = {item: bind(item.obj, kinds, self._run, self._place_of(item).host) for item in group}
+        bodies: dict[pytest.Function, Callable[[], object]] = {}
+        for item in group:
+            if site_of(item):
+                bodies[item] = partial(item.obj, **{name: item.funcargs[name] for name in item._fixtureinfo.argnames})
+            else:
+                bodies[item] = bind(item.obj, kinds, self._run, self._place_of(item).host)
 
         def run_one(item: pytest.Function) -> object:
             with own_step():
@@ -87,11 +97,23 @@ def bind(function: Callable[..., object], kinds: Mapping[str, type], run: BaseRu
     return partial(function, **{name: fixture(name) for name in parameter_names(function)})
 
 
+def _prepare_site_group(first: pytest.Function, later: Sequence[pytest.Item]) -> list[pytest.Function]:
+    """Set up the later items of a site step, and return those that can run with the first. pytest sees to the others."""
+    if not hasattr(first.obj, DECLARATION):
+        return []  # A plain check has not asked for threads.
+    if getattr(first.obj, ATTRIBUTE).last:
+        return []  # After an interruption, the journal accepts only the main thread.
+    ready = []
+    for item in later:
+        if isinstance(item, pytest.Function) and not find_repetition(item) and set_up_early(item):
+            ready.append(item)
+    return [first, *ready] if ready else []
+
+
 def _is_plain(item: pytest.Function, first: pytest.Function) -> bool:
     """Return whether an item is the first one's shipped step, without marks and with Requorum's own fixtures only."""
     return (
         item.obj is first.obj
-        and site_of(item) is None
         and not any(item.iter_markers())
         and set(item.fixturenames) <= {"request", "target", "host", *OF_THE_RUN}
         and "request" not in parameter_names(item.obj)

@@ -88,9 +88,14 @@ def failure_of(report: pytest.TestReport) -> Failure | None:
 class StepRunner:
     """Parametrizes the steps by role and runs each between its two journal records."""
 
+    runs_last_steps = False
+    """This session has only the site steps with `last=True`, which a recovery's or an abort's own session leaves out."""
+
     def __init__(self, config: pytest.Config, run: BaseRun) -> None:
         self._config = config
         self._collected: list[pytest.Function] = []
+        self._set_aside: list[pytest.Item] = []
+        """The steps of this run that belong to its other session."""
         self._is_refused = False
         self._deferred: dict[str, str] = {}
         """Why each deferred step was deferred, by node id."""
@@ -107,7 +112,7 @@ class StepRunner:
     def _records_plan(self) -> bool:
         """Whether this process records the plan. xdist's controller does not collect, so its first worker does."""
         workerinput = getattr(self._config, "workerinput", None)
-        return workerinput is None or workerinput["workerid"] == "gw0"
+        return not self.runs_last_steps and (workerinput is None or workerinput["workerid"] == "gw0")
 
     # Which steps run on which hosts
 
@@ -150,6 +155,9 @@ class StepRunner:
             except pytest.UsageError:
                 items.clear()  # testinfra's fixture has added its own host to their ids, so they cannot be ordered.
                 raise
+        if self.run.changes and not self.run.request.run_step and not config.option.collectonly:
+            self._set_aside = [item for item in items if step_of(item).last != self.runs_last_steps]
+            items[:] = [item for item in items if step_of(item).last == self.runs_last_steps]
 
     @pytest.hookimpl(specname="pytest_collection_finish", tryfirst=True)
     def pytest_write_plan(self, session: pytest.Session) -> None:
@@ -159,17 +167,20 @@ class StepRunner:
         one has sent its node ids, which xdist's own hook does after this one.
         """
         if self._records_plan:
-            self.run.journal.add(Planned(tuple(_planned_steps(session.items, self.mode))))
+            self.run.journal.add(Planned(tuple(_planned_steps([*session.items, *self._set_aside], self.mode))))
 
     @pytest.hookimpl(trylast=True)
     def pytest_collection_finish(self, session: pytest.Session) -> None:
         """Refuse an incomplete runbook, after every other plugin has had its turn."""
-        if self.run.changes and not self._is_refused and not self._config.option.collectonly:  # a listing does no harm
+        if self.runs_last_steps or self._config.option.collectonly:  # a listing does no harm
+            return
+        if self.run.changes and not self._is_refused:
             hostless = [item for item in self._collected if host_of(item) == NOWHERE]
+            selected = [*session.items, *hostless, *self._set_aside]
             with self._journaling_refusals():
                 left_out = self.sites.left_out(self._collected) if self.sites else ()
                 selection.require_all_steps(
-                    options.RUNBOOK / self.cluster.steps_folder, self._collected, [*session.items, *hostless], left_out
+                    options.RUNBOOK / self.cluster.steps_folder, self._collected, selected, left_out
                 )
 
     @contextmanager
@@ -475,5 +486,5 @@ def _planned_steps(items: Iterable[pytest.Item], mode: Mode) -> Iterator[Planned
             stage = step.stage or name
         section = (_as_function(item).obj.__doc__ or "").strip()
         yield PlannedStep(
-            step_id(item.nodeid), step.number, title_of(item), host_of(item), stage, section, step.by_hand
+            step_id(item.nodeid), step.number, title_of(item), host_of(item), stage, section, step.by_hand, step.last
         )

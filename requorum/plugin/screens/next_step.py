@@ -113,6 +113,8 @@ def _follow_failure(run: BaseRun, ended: Ended, stop: Stop, advice: Sequence[str
     preview = NextStep("To see what a recovery would do, run:", invocation.command("plan"))
     has_begun = run.diagnosis is not None and not stop.reason
     is_failed_check = run.mode == "checks" and has_begun and ended.exit == FAILED
+    if is_failed_check and not advice and stop.site_steps:  # No recovery would do anything about the site's own checks.
+        return NextStep("Correct what the site's check has found, then run:", invocation.repeated(invocation.typed()))
     if is_failed_check and not advice:
         return preview
     text = lines(*advice)

@@ -13,7 +13,7 @@ from allure_commons.types import AttachmentType
 
 from requorum.audit.journal.file import JournalError
 from requorum.audit.journal.records import ATTACHMENTS, Attached, SectionBegan, SectionEnded, StepOutcome
-from requorum.plugin.scheduling.runner import host_of, step_id
+from requorum.plugin.scheduling.runner import step_id
 from requorum.plugin.site.errors import SITE_ERRORS, redact_site_text
 from requorum.plugin.steps.step import StepSkippedError
 from requorum.run.base_run import BaseRun
@@ -28,7 +28,7 @@ class AllureRecorder:
     @pytest.hookimpl(wrapper=True)
     def pytest_runtest_protocol(self, item: pytest.Item) -> Generator[None, object, object]:
         """Listen while a step and its fixtures run."""
-        listener = _Listener(self._run, step_id(item.nodeid), host_of(item))
+        listener = _Listener(self._run, step_id(item.nodeid))
         allure_commons.plugin_manager.register(listener)
         try:
             return (yield)
@@ -39,8 +39,18 @@ class AllureRecorder:
 class _Listener:
     """A plugin of Allure, for one step."""
 
-    def __init__(self, run: BaseRun, step: str, host: str) -> None:
-        self._run, self._step, self._host = run, step, host
+    def __init__(self, run: BaseRun, step: str) -> None:
+        self._run = run
+        self._item_step = step
+
+    @property
+    def _step(self) -> str:
+        """The caller's step. The item of one host can run a parallel step on all its hosts."""
+        return self._run.step or self._item_step
+
+    @property
+    def _host(self) -> str:
+        return self._step.partition("[")[2].rstrip("]")
 
     @allure_commons.hookimpl
     def start_step(self, uuid: object, title: object) -> None:

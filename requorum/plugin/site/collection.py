@@ -17,17 +17,20 @@ from requorum.inventory import Inventory
 from requorum.plugin import options
 from requorum.plugin.cluster import cluster_of
 from requorum.plugin.outcome import UNCHANGED
+from requorum.plugin.site import fixtures
 from requorum.plugin.site.directories import Site, load_sites
+from requorum.plugin.site.early_fixtures import hand_over_finalizers
 from requorum.plugin.site.errors import SITE_ERRORS, describe_error, locate_error
 from requorum.plugin.site.fixtures import HOST_PARAMETER
 from requorum.plugin.site.names import CONFTEST, StepName, is_file_named, offer_skip, without_separators
-from requorum.plugin.site.nodes import key_of, site_node, site_of, site_step_id, site_step_of
+from requorum.plugin.site.nodes import key_of, site_node, site_of, site_step_of
 from requorum.plugin.site.pending import find_pending_hosts
 from requorum.plugin.site.placement import BY_FIXTURES, Shipped, is_plain
+from requorum.plugin.site.repetition import find_repetition
+from requorum.plugin.site.selection import is_selected, is_wanted
 from requorum.plugin.state import current_run
 from requorum.plugin.steps.definition import ATTRIBUTE, SiteRoles
 from requorum.run.base_run import BaseRun
-from requorum.run.site_history import history_of
 
 NOWHERE = "nowhere"
 """The placeholder host of a step whose role has no hosts. Such an item is deselected."""
@@ -65,9 +68,9 @@ class SiteCollection:
             )
         if not is_whole:
             return
-        runbook = Shipped.read(options.RUNBOOK, roles.by_name, are_checks=False)
+        runbook = Shipped.read(options.RUNBOOK, roles, are_checks=False)
         if mode == "checks":
-            self.sites = load_sites(config, roots, Shipped.read(directory, roles.by_name, are_checks=True), ())
+            self.sites = load_sites(config, roots, Shipped.read(directory, roles, are_checks=True), ())
             self.inspected = [*self.sites, *load_sites(config, roots, runbook, ())]
         else:
             self.sites = load_sites(config, roots, runbook, inventory.decisions.skip_step)
@@ -180,6 +183,9 @@ class SiteCollection:
                 errors[name.file] = f"Two tests have the id {item.nodeid}."
             known = {"request", *item._fixtureinfo.name2fixturedefs}
             unknown = [f"There is no fixture named {n!r}." for n in item.fixturenames if n not in known]
+            step = site_step_of(item)
+            if step and not step.last and _uses_outcome(item):
+                unknown.append("Only a step with last=True can use the fixture `outcome`.")
             if unknown and not name.find_skip(run.inventory.decisions.skip_step):
                 where = f"At {item.path}:{(item.reportinfo()[1] or 0) + 1} ({item.originalname})"
                 errors[name.shorten(self.step_names)] = "\n".join([where, *unknown])
@@ -216,15 +222,12 @@ class SiteCollection:
     @pytest.hookimpl(specname="pytest_runtest_setup", tryfirst=True)
     def pytest_skip_repetition(self, item: pytest.Function) -> None:
         """Skip a step that an earlier run has done, if it is not to be repeated."""
-        run = current_run(item.config)
-        step = site_step_of(item)
-        if step is None or run.checks_readiness:
-            return
-        step_id = site_step_id(item.nodeid)
-        if step.once and (reason := history_of(run).done.get(step_id)):
+        if reason := find_repetition(item):
             pytest.skip(reason)
-        if run.has_only_pending_steps and all(pending.step != step_id for pending in run.pending_steps):
-            pytest.skip("It is not pending with these parameters.")
+
+    @pytest.hookimpl(tryfirst=True)
+    def pytest_runtest_teardown(self, item: pytest.Item) -> None:
+        hand_over_finalizers(item)
 
     def parametrize(self, metafunc: pytest.Metafunc, run: BaseRun) -> None:
         """Complete a site test's step with its default role, and give the test its hosts."""
@@ -238,7 +241,9 @@ class SiteCollection:
         if run.request.run_step:
             name = StepName.parse(metafunc.definition.nodeid)
             hosts = run.hosts(step.on) if any(map(name.is_called, run.request.run_step)) else ()
-        elif run.has_only_pending_steps:
+        elif step.last and run.acts and not run.checks_readiness:
+            hosts = run.hosts(step.on) if is_selected(step, run) else ()
+        elif run.has_only_pending_steps or not is_wanted(step, run):
             hosts = ()
         elif run.acts or run.mode in ("checks", "preconditions"):
             hosts = cluster_of(run).targets(replace(step, needs_login=False))
@@ -252,3 +257,9 @@ class SiteCollection:
         hosts = hosts or (NOWHERE,)
         ids = [f"<host {index}>" for index in range(len(hosts))]
         metafunc.parametrize(HOST_PARAMETER, hosts, indirect=True, ids=ids, scope="module")
+
+
+def _uses_outcome(item: pytest.Function) -> bool:
+    """Return whether a test uses Requorum's fixture `outcome`. A site may have one of its own."""
+    definitions = item._fixtureinfo.name2fixturedefs.get("outcome")
+    return definitions is not None and definitions[-1].func.__module__ == fixtures.__name__

@@ -2,9 +2,11 @@
 
 import pytest
 
+from requorum.audit.integrity.seal import REPORT
 from requorum.plugin.cluster import cluster_of
 from requorum.plugin.run_hooks import hooks_of
 from requorum.plugin.site.memory import Memory
+from requorum.plugin.site.outcome import Outcome
 from requorum.plugin.state import current_run
 from requorum.plugin.steps.step import skip
 from requorum.remote.testinfra import TestinfraHost
@@ -45,3 +47,11 @@ def host(request: pytest.FixtureRequest, requorum_host: str) -> TestinfraHost:
 def memory(request: pytest.FixtureRequest) -> Memory:
     """The values that all site steps and all runs of the recovery share."""
     return Memory(current_run(request.config))
+
+
+@pytest.fixture(scope="session")
+def outcome(request: pytest.FixtureRequest) -> Outcome:
+    """How the run has ended. In a plan, a check of the preconditions or a trial, its result only names that."""
+    run = current_run(request.config)
+    result = "trial" if run.request.run_step and run.changes else run.mode
+    return run.local_state.get(Outcome) or Outcome(result, run.folder / REPORT, run.request.reason)

@@ -1,6 +1,7 @@
 """The values that site steps keep for later steps and runs. The journal is their only store."""
 
 import json
+import threading
 from collections.abc import Iterator, MutableMapping
 from typing import Any
 
@@ -26,20 +27,23 @@ class Memory(MutableMapping[str, Any]):
     def __init__(self, run: BaseRun) -> None:
         self._run = run
         self._tail = Tail(run.journal.path)
+        self._lock = threading.Lock()  # The hosts of a parallel step share this object.
         self._texts = dict(history_of(run).memory)
 
     def _read(self) -> dict[str, str]:
         """Return each value in JSON, including what other processes have stored."""
-        for entry in self._tail.new():
-            if isinstance(entry.record, Remembered):
-                self._texts[entry.record.name] = entry.record.value
-        return {name: text for name, text in self._texts.items() if text}
+        with self._lock:
+            for entry in self._tail.new():
+                if isinstance(entry.record, Remembered):
+                    self._texts[entry.record.name] = entry.record.value
+            return {name: text for name, text in self._texts.items() if text}
 
     def _store(self, name: str, text: str) -> None:
         if self._run.changes:
             step = self._run.step
             self._run.journal.add(Remembered(step, step.partition("[")[2].rstrip("]"), name, text))
-        self._texts[name] = text
+        with self._lock:
+            self._texts[name] = text
 
     def __getitem__(self, name: str) -> Any:
         return json.loads(self._read()[name])

@@ -7,10 +7,10 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from pathlib import Path
 
-from requorum.plugin import ACTS, ALWAYS
+from requorum.plugin import ACTS, ALWAYS, UNDELETE
 from requorum.plugin.scheduling.ordering import read_steps
 from requorum.plugin.site.errors import SiteError
-from requorum.plugin.steps.definition import DECLARATION, Declaration, Step
+from requorum.plugin.steps.definition import DECLARATION, Declaration, SiteRoles, Step, parameter_names
 from requorum.run.roles import LocalRole
 from requorum.run.verdict import Verdict
 
@@ -18,6 +18,8 @@ BY_FIXTURES = ""
 """The role of a site step without `on`. Its fixtures decide where it runs."""
 SITE_LABEL = " (site)"
 
+_LAST: float = 999
+"""The number of every step with `last=True`."""
 _NEXT_TO = 0.1
 """How far the number of a step placed by name is from that of the shipped step."""
 
@@ -28,12 +30,11 @@ class Shipped:
 
     steps: Mapping[str, Step]
     """By function name, without ``test_``."""
-    roles: Mapping[str, str]
-    """The roles that a site may use, by name."""
+    roles: SiteRoles
     are_checks: bool
 
     @classmethod
-    def read(cls, directory: Path, roles: Mapping[str, str], *, are_checks: bool) -> Shipped:
+    def read(cls, directory: Path, roles: SiteRoles, *, are_checks: bool) -> Shipped:
         """Read the definitions from the source. With pytest-xdist, the controller never collects them."""
         steps = {name.removeprefix("test_"): step for name, step in read_steps(directory).items()}
         return cls(steps, roles, are_checks)
@@ -43,9 +44,13 @@ class Shipped:
         declared: Declaration = getattr(function, DECLARATION, Declaration(parallel=True))
         when = ALWAYS if self.are_checks else ACTS
         places = [place for place in (declared.number, declared.before, declared.after) if place is not None]
-        if len(places) > 1:
-            raise SiteError("Give @step only one of a number, before= and after=.")
-        if declared.number is not None:
+        if len(places) + bool(declared.last) > 1:
+            raise SiteError("Give @step only one of a number, before=, after= and last=True.")
+        if declared.last and self.are_checks:
+            raise SiteError("last=True is for steps. A check without a position runs last.")
+        if declared.last:
+            number, when = _LAST, ALWAYS
+        elif declared.number is not None:
             number = _checked_number(declared.number)
         elif places:
             neighbour = self._named(places[0])
@@ -54,22 +59,30 @@ class Shipped:
         elif self.are_checks:
             number = max((step.number for step in self.steps.values()), default=0) + 0.5
         else:
-            raise SiteError('@step needs a place: before="NAME", after="NAME" or a number such as 41.45.')
+            raise SiteError('@step needs a place: before="NAME", after="NAME", last=True or a number such as 41.45.')
         title = _title(function, declared.title)
         # The screens and the reports tell steps apart by their number and title.
         if (number, title) in ((step.number, step.title) for step in self.steps.values()):
             title += SITE_LABEL
+        when = when if declared.when is None else _verdicts(declared.when)
         return Step(
             number,
             title,
-            BY_FIXTURES if declared.on is None else _role(declared.on, self.roles),
-            when if declared.when is None else _verdicts(declared.when),
+            self._default_role(function) if declared.on is None else _role(declared.on, self.roles.by_name),
+            when,
             declared.parallel,
             destructive=False,  # that would announce the cluster's point of no return
-            blocks=declared.blocks,
+            blocks=declared.blocks and not declared.last,
             survivor_first=declared.survivor_first,
             once=declared.once,
+            last=declared.last,
+            maintenance=declared.maintenance or when == UNDELETE,  # Its place asks for that work alone.
         )
+
+    def _default_role(self, function: Callable[..., object]) -> str:
+        """Return the role of a step without `on`, if its parameters settle that. Otherwise pytest's collection does."""
+        parameters = parameter_names(function)
+        return next((role for fixture, role in self.roles.by_fixture.items() if fixture in parameters), BY_FIXTURES)
 
     def _named(self, given: object) -> Step:
         name = str(given).removeprefix("test_")

@@ -71,10 +71,8 @@ class Trial(Description[BaseRun]):
 
     def outline(self) -> Iterator[str]:
         for name, step in self._steps.items():
-            hosts = "every host if it uses `host`, and otherwise on the control node"
-            if step.on:
-                hosts = ", ".join(map(display_name, self.run.hosts(step.on)))
-            yield f"Try the site step {name} ({step.title}) on {hosts}."
+            hosts = ", ".join(map(display_name, self.run.hosts(step.on))) if step.on else ""
+            yield f"Try the site step {name} ({step.title}){f' on {hosts}' if hosts else ''}."
 
     def consequences(self) -> Iterator[Item]:
         return (("Site step", Routine(line)) for line in self.outline())

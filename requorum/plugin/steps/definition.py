@@ -31,6 +31,8 @@ class Step:
     name: str = ""
     """The function of a shipped step, by which the library knows it. A site step has no name here."""
     once: bool = False
+    last: bool = False
+    maintenance: bool = False
     by_hand: tuple[str, ...] = ()
 
     @property
@@ -53,6 +55,8 @@ class Declaration:
     blocks: bool = True
     survivor_first: bool = False
     once: bool = False
+    last: bool = False
+    maintenance: bool = False
 
 
 @dataclass(frozen=True)

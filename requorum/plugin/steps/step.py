@@ -78,6 +78,8 @@ def step(
     blocks: bool = True,
     survivor_first: bool = False,
     once: bool = False,
+    last: bool = False,
+    maintenance: bool = False,
     stage: str = "",
     read_only: bool = False,
     needs_login: bool = True,
@@ -94,11 +96,13 @@ def step(
         after: instead of a number, the name of the shipped step that a site step follows.
         on: the role whose hosts it runs on. A site step may also name a group of the inventory.
         when: the verdicts under which it runs. A step with none runs only with `--abort`.
-        parallel: run on all its hosts at once. A site step does so only with ``-n``.
+        parallel: run on all its hosts at once.
         destructive: its action cannot be undone.
         blocks: a failure blocks the later steps. If false, the run continues and ends as failed.
         survivor_first: finish on the survivor before starting on the other hosts.
         once: after this site step has passed on a host, no later run of the same recovery repeats it there.
+        last: instead of a position, this site step runs at the end of a confirmed run, whatever has happened.
+        maintenance: this site step also runs in work on a healthy cluster, and not only in an outage.
         stage: its heading in the report, for a shipped step outside the numbered files that may be the first of a stage.
         read_only: a shipped step that changes nothing, so it may run before the confirmation. Annotate its fixtures.
         needs_login: leave this shipped step out of a run that starts members without etcd's credentials.
@@ -115,7 +119,9 @@ def step(
         position = cast("float | None", number)
 
     def decorate(function: Function) -> Function:
-        declared = Declaration(position, title, before, after, on, when, parallel, blocks, survivor_first, once)
+        declared = Declaration(
+            position, title, before, after, on, when, parallel, blocks, survivor_first, once, last, maintenance
+        )
         setattr(function, DECLARATION, declared)
         if position is not None and title is not None and on is not None and isinstance(when, Collection):
             definition = Step(
@@ -200,7 +206,7 @@ def set_current_step(context: StepContext | None) -> None:
 def current_step() -> StepContext:
     """Return the step that the caller is part of. Raises RuntimeError outside a step."""
     if (context := _current.get()) is None:
-        raise RuntimeError("the step API was used outside a step")
+        raise RuntimeError("the step API was used outside a step: run steps with `pytest runbook/ --inventory FILE`")
     return context
 
 

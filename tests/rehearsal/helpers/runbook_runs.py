@@ -158,7 +158,8 @@ def run(
     """
     words = command(lab, *arguments, inventory=inventory, reports=reports)
     quiet = {"PYTEST_ADDOPTS": ""} if "-q" in arguments else {}
-    variables = environment() | quiet | dict(beside or {})
+    other_node = {"XDG_STATE_HOME": f"{reports}-state"} if reports else {}
+    variables = environment() | quiet | other_node | dict(beside or {})
     return finish(lab, words, checkout, variables, reports, is_watched=is_watched)
 
 

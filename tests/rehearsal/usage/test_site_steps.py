@@ -71,16 +71,21 @@ def test_the_example_pages_once_and_leaves_no_silence(
 
         services.down.add("pager")
         first = signalled(lab3, "ctrl-c", At("join"), inventory=inventory)
-        assert (first.exit, list(services.silences.values())) == (2, ["active"]), first.output
+        assert (first.exit, list(services.silences.values())) == (2, ["expired"]), first.output
         second = follow_last_command(lab3, first)
-        assert (second.exit, list(services.silences.values())) == (1, ["expired"]), second.output
+        assert (second.exit, list(services.silences.values())) == (1, ["expired"] * 2), second.output
 
         services.down.clear()
         last = follow_last_command(lab3, first)
     print(last.output)
     assert_outcome(last, exit=0, outcome="recovered", verdict="healthy")
     assert services.pages == [f"Recovering etcd from {survivor}."]
-    assert list(services.silences.values()) == ["expired"]
+    assert list(services.silences.values()) == ["expired"] * 2
+    assert [post.partition(".")[0] for post in services.posts] == [
+        "etcd: interrupted",
+        "etcd: failed",
+        "etcd: recovered",
+    ]
     assert lab3.run("etcd-0", "cat /run/shop-starts").stdout.split() == ["started"]
     assert_cluster_complete(lab3, writes)
 

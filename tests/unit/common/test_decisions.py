@@ -31,7 +31,7 @@ from requorum.hosts.procedures.registry import Procedures
 from requorum.hosts.recovery.run import Run
 from requorum.hosts.survey.authentication import LoginCheck
 from requorum.hosts.survey.errors import IdleHostError, ReprovisionedError
-from requorum.internal._preflight import check_verdict
+from requorum.internal.preflight import check_verdict
 from requorum.inventory import load
 from requorum.inventory.decisions import DecisionError, resolve_decisions, with_decisions
 from requorum.inventory.model import Launching

@@ -28,7 +28,7 @@ from requorum.hosts.diagnosis.verdict.result import HostDiagnosis
 from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.recovery.run import Run
 from requorum.internal import NO_CERTIFICATES
-from requorum.internal._preflight import check_verdict
+from requorum.internal.preflight import check_verdict
 from requorum.plugin import controller
 from requorum.plugin.cluster import cluster_of
 from requorum.plugin.outcome import NEVER_WRITTEN_WARNING, describe_step_changes, outcome

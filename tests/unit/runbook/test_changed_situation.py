@@ -7,7 +7,7 @@ from unittest.mock import MagicMock, Mock
 import pytest
 
 from requorum.api import Problem, Verdict
-from requorum.internal._backups import DataCopy
+from requorum.internal.backups import DataCopy
 from requorum.plugin.steps import reads
 from requorum.plugin.steps.assertions import ProblemsFoundError
 from runbook import test_2_backup, test_3_remove_members, test_4_single_member

@@ -18,7 +18,7 @@ from requorum.plugin.scheduling.ordering import list_step_files
 from requorum.plugin.site.errors import SiteError
 from requorum.plugin.site.placement import Shipped
 from requorum.plugin.steps.assertions import ProblemsFoundError
-from requorum.plugin.steps.definition import ATTRIBUTE
+from requorum.plugin.steps.definition import ATTRIBUTE, SiteRoles
 from requorum.remote import LocalRunner
 from requorum.remote.testinfra import TestinfraHost
 from requorum.run.roles import CONTROL_NODE
@@ -118,7 +118,7 @@ def test_a_role_beside_its_step_selects_hosts_in_inventory_order(tmp_path: Path)
     assert run.hosts(survivor) == run.inventory.host_names[1:]
     assert survivor != Role.SURVIVOR
     with pytest.raises(SiteError, match="only for shipped steps"):
-        Shipped({}, {}, are_checks=False).define(step(41.5, on=survivor)(lambda: None))
+        Shipped({}, SiteRoles({}, {}, ""), are_checks=False).define(step(41.5, on=survivor)(lambda: None))
 
 
 def test_a_backup_with_the_configuration_of_another_member_is_a_problem() -> None:

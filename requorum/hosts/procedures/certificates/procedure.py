@@ -43,6 +43,7 @@ _ONLY_RESTARTS = "only restarts"
 class CertificateRepair(Repair):
     """Issues the certificates. The steps that start members, or those of a recovery, do the rest."""
 
+    is_maintenance = True
     name = REPAIR
     corrects = (
         "certificate-expired",

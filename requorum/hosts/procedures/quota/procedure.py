@@ -70,6 +70,7 @@ class _Usages(dict[str, Usage]):
 class FreeSpace(Repair):
     """Compact the history, defragment the members and disarm the NOSPACE alarm."""
 
+    is_maintenance = True
     name, title = FREE_SPACE, "Free space"
     corrects = ("quota-too-small",)
 

@@ -18,7 +18,7 @@ from requorum.hosts.diagnosis.verdict.diagnose import diagnose
 from requorum.hosts.diagnosis.verdict.result import HostDiagnosis
 from requorum.hosts.recovery.joins.stale_members import do_not_force_advice
 from requorum.internal import check_same_member_list, loopback_note
-from requorum.internal._preflight import check_verdict
+from requorum.internal.preflight import check_verdict
 from tests.unit.builders import (
     conf,
     emptied,

@@ -26,8 +26,8 @@ from requorum.hosts.recovery.run import Run
 from requorum.hosts.recovery.survivor_damage import SurvivorInspection, inspection_of
 from requorum.hosts.storage import wal_cache
 from requorum.hosts.survey import damage
-from requorum.internal import _inspection
-from requorum.internal._inspection import unchecked_survivor, wait_for_same_data
+from requorum.internal import inspections
+from requorum.internal.inspections import unchecked_survivor, wait_for_same_data
 from requorum.inventory.model import Host
 from requorum.plugin.steps.assertions import ProblemsFoundError
 from requorum.remote import RemoteError, ssh_commands
@@ -210,7 +210,7 @@ def test_the_journals_disk_is_never_filled(backed_up: Prepare, monkeypatch: pyte
 def test_a_joiner_that_differs_is_blamed_only_if_the_survivor_is_intact(
     situation: Situation, error: type[Exception], backed_up: Prepare, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(_inspection, "poll", lambda read, expected, timeout: (read(), timeout))
+    monkeypatch.setattr(inspections, "poll", lambda read, expected, timeout: (read(), timeout))
     with pytest.raises(error) as raised:
         wait_for_same_data(backed_up(situation), lambda: ["etcd-1 has another hash"], timeout=1)
     assert raised.type is error

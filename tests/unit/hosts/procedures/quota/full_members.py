@@ -34,7 +34,9 @@ def examine(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Examine:
     monkeypatch.setattr(inspection, "measure_members", lambda _: Performance())
     monkeypatch.setattr(space, "has_started_since_edit", lambda *_: False)
 
-    def examined(*hosts: HostFacts, live: int = 1000, quota: int = 0, compacted: int = 0, mode: Mode = "plan") -> Run:
+    def examined(
+        *hosts: HostFacts, live: int = 1000, quota: int = 0, compacted: int = 0, mode: Mode = "plan", **flags
+    ) -> Run:
         def fake_usage(*_: object) -> Usage:
             if not live:
                 raise DataError("the disk failed")
@@ -43,7 +45,7 @@ def examine(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Examine:
         monkeypatch.setattr(space, "measure_usage", fake_usage)
         monkeypatch.setattr(space, "read_compact_revision", lambda *_: compacted)
         run = Run(mode, inventory(), tmp_path, "run", "ada@desk", os.getpid(), (), survey(*hosts))
-        run.request = Request(Decisions(quota=quota))
+        run.request = Request(Decisions(quota=quota, **flags))
         inspection.examine(run)
         return run
 

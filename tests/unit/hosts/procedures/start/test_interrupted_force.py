@@ -6,7 +6,7 @@ from types import SimpleNamespace
 from unittest.mock import Mock
 
 from requorum.hosts.procedures.start.fixture import Starter
-from requorum.internal._join import Join
+from requorum.internal.joins import Join
 from requorum.run.verdict import Verdict
 from tests.unit.builders import STOPPED, healthy, name, names, recovery_marker, stopped, unit, unreachable
 from tests.unit.hosts.diagnosis.verdict.stopped_members import diagnosed
@@ -75,7 +75,7 @@ def test_etcd_is_not_started_if_the_flag_is_still_set(monkeypatch):
 
 
 def test_the_flag_is_removed_before_the_survivor_rejoins_the_old_quorum(monkeypatch):
-    monkeypatch.setattr("requorum.internal._join.read_ahead", lambda read: read)
+    monkeypatch.setattr("requorum.internal.joins.read_ahead", lambda read: read)
     host = SimulatedHost()
     cluster = Mock(diagnosis=SimpleNamespace(members=(), others=()), is_outage_assumed=False)
     cluster.survivor.read_facts.return_value = healthy(1)

@@ -11,8 +11,8 @@ from requorum.etcd.api.responses import Status
 from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.plugin import failed_join
 from requorum.hosts.recovery.joins.join import Learner
-from requorum.internal import _join
-from requorum.internal._join import Join
+from requorum.internal import joins
+from requorum.internal.joins import Join
 from requorum.remote import UnexpectedOutputError
 from requorum.run.change import Change
 from tests.unit.builders import conf, healthy, members, name, node
@@ -97,13 +97,13 @@ class FakeMember:
 
 @pytest.fixture(autouse=True)
 def without_waiting(monkeypatch: pytest.MonkeyPatch) -> None:
-    for module in (_join, failed_join):
+    for module in (joins, failed_join):
         monkeypatch.setattr(module, "becomes_true", lambda condition, timeout: condition())
         monkeypatch.setattr(module, "wait_until_writable", lambda etcd: None)
-    monkeypatch.setattr(_join, "wait_until_healthy", lambda etcd: None)
-    monkeypatch.setattr(_join, "prepare_for_rescue", lambda cluster, executor: None)
-    monkeypatch.setattr(_join, "note", lambda text: None)
-    monkeypatch.setattr(_join, "ClientHost", lambda run, host: SimpleNamespace(after_join=list))
+    monkeypatch.setattr(joins, "wait_until_healthy", lambda etcd: None)
+    monkeypatch.setattr(joins, "prepare_for_rescue", lambda cluster, executor: None)
+    monkeypatch.setattr(joins, "note", lambda text: None)
+    monkeypatch.setattr(joins, "ClientHost", lambda run, host: SimpleNamespace(after_join=list))
 
 
 def join_of(joiner: FakeMember, survivor: FakeMember) -> Join:

@@ -17,8 +17,8 @@ from requorum.hosts.recovery.host import Host
 from requorum.hosts.recovery.joins.join import Learner, showing_catch_up, unhealthy_peers
 from requorum.hosts.recovery.roles import Role
 from requorum.internal import operations
-from requorum.internal._forced_start import force_copy_again
-from requorum.internal._inspection import prepare_for_rescue
+from requorum.internal.forced_start import force_copy_again
+from requorum.internal.inspections import prepare_for_rescue
 from requorum.plugin.steps.assertions import require
 from requorum.plugin.steps.reads import declarable, read_ahead
 from requorum.plugin.steps.step import note

@@ -1,0 +1,1 @@
+../pytest_requorum.py
