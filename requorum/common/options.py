@@ -97,7 +97,6 @@ _TABLE = (
         "reports",
         "DIR",
         "where to write reports (default: ./reports)",
-        pytest_help="the directory for reports (default: reports/ in the checkout)",
         is_inherited=True,
     ),
     Option("reason", "TEXT", "record why this run is made, such as a ticket"),
@@ -152,6 +151,8 @@ _TABLE = (
     Option("renew-certificates", "", "renew certificates that expire within 30 days", "plan recover", "abort"),
     Option("defragment", "", "free the unused space of a healthy cluster", "plan recover", "abort"),
     Option("run-step", "NAME", "try this site step on a healthy cluster", "plan recover", is_repeatable=True),
+    Option("assume-lost", "HOSTS", "show the recovery from a loss of these hosts' data", "plan", is_repeatable=True),
+    Option("drill", "", "rehearse a loss of quorum on a healthy cluster", "plan recover", "abort"),
     # Journals, plans and markers store the decisions in this order.
     _decision("lost", "HOST", "declare this host, or a member without one, lost", listed="plan recover abort"),
     _decision("survivor", "HOST", "keep this host's data"),
@@ -185,6 +186,12 @@ DECISIONS = tuple(option for option in _TABLE if option.is_decision)
 
 UNDELETE_OPTIONS = ("undelete", "undelete-key", "undelete-namespace", "from-revision", "from-backup")
 _RESTORES = ("restore", "to-revision", "rescue")
+_OTHER_WORK = (
+    *("renew-certificates", "defragment", "run-step"),
+    *_RESTORES,
+    *UNDELETE_OPTIONS,
+    *(option.name for option in DECISIONS if option.name not in ("survivor", "skip-step")),
+)
 EXCLUDED = {
     "replace": _RESTORES,
     "quota": _RESTORES,
@@ -196,6 +203,8 @@ EXCLUDED = {
         *UNDELETE_OPTIONS,
         *(option.name for option in DECISIONS if option.name not in ("accept-pause", "skip-step")),
     ),
+    "assume-lost": ("drill", *_OTHER_WORK),
+    "drill": ("preconditions", "plan-file", *_OTHER_WORK),
     "run-step": (
         *("abort", "preconditions", "plan-file", "renew-certificates", "defragment"),
         *_RESTORES,

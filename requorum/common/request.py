@@ -63,6 +63,9 @@ class Request:
     undelete: UndeleteRequest | None = None
     renew_certificates: bool = False
     defragment: bool = False
+    drill: bool = False
+    assume_lost: tuple[str, ...] = ()
+    """The hosts whose loss a plan assumes."""
     run_step: tuple[str, ...] = ()
     """The site steps to try. The run then does nothing else."""
     restore_as_typed: str = ""
@@ -135,6 +138,7 @@ class Request:
             words += self.undelete.arguments if self.undelete else []
             words += ["--renew-certificates"] if self.renew_certificates else []
             words += ["--defragment"] if self.defragment else []
+            words += ["--drill"] if self.drill else []
             words += [f"--run-step={name}" for name in self.run_step]
             words += identity_arguments(self.identities)
         return (
