@@ -23,6 +23,10 @@ class MissingRuns(list[str]):
     """The earlier runs of the recovery whose journals this machine does not have, in `Run.local_state`."""
 
 
+class UnavailableSteps(list[PlannedStep]):
+    """The pending steps of the recovery that a run without site steps leaves undone, in `Run.local_state`."""
+
+
 def history_of(run: BaseRun) -> SiteHistory:
     """Return what a run has inherited."""
     return run.local_state.get(SiteHistory) or SiteHistory()

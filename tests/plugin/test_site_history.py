@@ -5,8 +5,10 @@ import os
 from pathlib import Path
 
 import pytest
+import yaml
 
 from requorum.audit.journal.records import Confirmed, Remembered, StepEnded
+from requorum.plugin.site.errors import is_site_file
 from tests.plugin.command_line import Result
 from tests.plugin.sites import Sites
 from tests.plugin.small_project import Project
@@ -337,6 +339,20 @@ def test_the_confirmation_names_the_steps_that_repeat_without_the_earlier_runs(i
     result.assert_output(
         0, "is not on this machine (20270101T000000Z)", 'will repeat, even if they have already run: "Page".'
     )
+
+
+def test_a_run_without_site_steps_names_the_pending_ones(incident: Incident) -> None:
+    incident.run(broken="restart-b").assert_output(1)
+    inventory = incident.sites.project.folder / "inventory.yaml"
+    settings = yaml.safe_load(inventory.read_text())
+    del settings["steps"]
+    inventory.write_text(yaml.safe_dump(settings))
+    incident.run(marker=incident.first).assert_output(0, 'but this run does not have them: "Restart".')
+
+
+def test_the_launcher_of_a_virtual_environment_in_the_repository_is_not_site_code() -> None:
+    files = ["/team/runbook/test_shop.py", "/team/.venv/bin/pytest", "/team/.venv/lib/site-packages/pluggy/hooks.py"]
+    assert [is_site_file(file, [Path("/team")]) for file in files] == [True, False, False]
 
 
 # Work on a healthy cluster

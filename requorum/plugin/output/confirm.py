@@ -26,7 +26,7 @@ from requorum.plugin.steps.failure import Failure
 from requorum.remote.errors import AdvisedError
 from requorum.run.base_run import BaseRun
 from requorum.run.description import DATA_LOSS, NOT_BINDING, WARNING, Item
-from requorum.run.site_history import MissingRuns, history_of
+from requorum.run.site_history import MissingRuns, UnavailableSteps, history_of
 
 FRESH_SECONDS = 5.0
 """For this long a survey counts as current, unless another run has been on the hosts."""
@@ -127,6 +127,13 @@ def _describe_site_steps(run: BaseRun, steps: Sequence[Step], pending: Sequence[
             if step.last:
                 remark += ", at the end, whatever happens"
             yield "Site step", f"{step.number} {step.title}{remark}"
+    if unavailable := run.local_state.get(UnavailableSteps):
+        titles = ", ".join(dict.fromkeys(f'"{step.title}"' for step in unavailable))
+        yield (
+            WARNING,
+            f"An earlier run has left these site steps pending, but this run does not have them: {titles}. "
+            "To run them, name their directory in the inventory's `steps`.",
+        )
     missing = run.local_state.get(MissingRuns)
     if steps and missing:
         titles = ", ".join(f'"{step.title}"' for step in steps if step.once)

@@ -20,9 +20,9 @@ class SiteError(Exception):
 
 
 def is_site_file(file: str, directories: Sequence[Path]) -> bool:
-    """Return whether a file is site code. A virtual environment inside a site directory is not."""
+    """Return whether a file is site code. The packages and launchers of a virtual environment in there are not."""
     path = Path(file)
-    return any(
+    return path.suffix == ".py" and any(
         path.is_relative_to(directory) and "site-packages" not in path.relative_to(directory).parts
         for directory in directories
     )
