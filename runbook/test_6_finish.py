@@ -32,7 +32,7 @@ from requorum.internal import V2Store, backups, host_state, inspections, joins, 
 def test_list_all_members(host: Host, cluster: Cluster) -> None:
     """Give every member the complete member list in its initial-cluster setting."""
     with action("edit initial-cluster") as executor:
-        current = joins.read_membership(host.etcd, cluster)
+        current = joins.read_final_membership(host.etcd, cluster)
         executor.apply(operations.etcd.list_members(current.settings, current.listed, cluster.reached))
     with postcondition("initial-cluster lists every member"):
         peer_urls = {url for member in current.listed.members for url in member.peer_urls}
@@ -133,7 +133,7 @@ def test_list_manual_tasks(cluster: Cluster) -> None:
 
 
 # Next, only in special cases:
-#   data/full_quota (73.4), data/undelete (77-77.5)
+#   members/retire (73.2), data/full_quota (73.4), data/undelete (77-77.5)
 
 
 @step(

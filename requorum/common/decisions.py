@@ -39,6 +39,7 @@ class Decisions:
     accept_no_auth: bool = False
     accept_pause: bool = False
     skip_step: tuple[str, ...] = ()
+    retire: tuple[str, ...] = ()
 
     @classmethod
     def parse(cls, flags: Iterable[str]) -> Decisions:

@@ -165,6 +165,7 @@ _TABLE = (
     _decision("replace", "HOST", "replace this host's member; may be repeated"),
     _decision("quota", "SIZE", "raise etcd's quota to this size, such as 8GiB"),
     _decision("skip-step", "NAME", "skip this site step, or this file of them", listed="plan recover abort"),
+    _decision("retire", "HOST", "take this healthy member out; may be repeated"),
     Option(
         "confirm",
         "CLUSTER",
@@ -195,6 +196,7 @@ _OTHER_WORK = (
 EXCLUDED = {
     "replace": _RESTORES,
     "quota": _RESTORES,
+    "retire": (*_RESTORES, *UNDELETE_OPTIONS, "renew-certificates"),
     "undelete": (*_RESTORES, "replace", "quota", "survivor", "fence"),
     "renew-certificates": (*_RESTORES, "replace", "survivor", *UNDELETE_OPTIONS),
     "defragment": (

@@ -40,6 +40,7 @@ from requorum.hosts.diagnosis.preflight.hosts import (
 from requorum.hosts.diagnosis.preflight.runtime import initial_cluster_tasks
 from requorum.hosts.diagnosis.preflight.start_failures import check_ownership
 from requorum.hosts.diagnosis.preflight.stopped import is_stopped
+from requorum.hosts.diagnosis.unfinished_repairs import has_written_data
 from requorum.hosts.facts.restore import stage_of
 from requorum.hosts.plugin.backups import check_copy_intact, copy_data, read_revision, record_snapshot, save_snapshot
 from requorum.hosts.plugin.failed_join import roll_back_join

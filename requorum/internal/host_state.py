@@ -58,6 +58,20 @@ def finish_any_restore(executor: Executor, facts: HostFacts, cluster: Cluster) -
     executor.apply(operations.restore.remove_upload(facts, cluster.backup.directory))
 
 
+def retirement_task(cluster: Cluster) -> str:
+    """Return the edits that keep the retired hosts from joining again."""
+    inventory = cluster.run.inventory
+    entries = [
+        f"{host.name} (line {host.line})" for host in inventory.etcd.hosts if host.name in inventory.decisions.retire
+    ]
+    task = (
+        f"Remove {', '.join(entries)} from {inventory.path.name}. Until then, a run without `--retire` adds them again."
+    )
+    if inventory.ansible_inventory:
+        task += " Also update the etcd group of the Ansible inventory."
+    return task
+
+
 def manual_tasks(cluster: Cluster) -> Iterator[str | Problem]:
     """Yield what is left to the operator: etcd's clients, the inventory, and settings that Requorum did not edit."""
     run = cluster.run

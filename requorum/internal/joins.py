@@ -1,6 +1,6 @@
 """Make one host a member, in every deployment and whatever an earlier run has left on it. Steps call `joins.NAME`."""
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from requorum.common.problems import Problem
 from requorum.etcd.alarms import find_full_members, has_room
@@ -55,6 +55,16 @@ def read_membership(etcd: EtcdMember, cluster: Cluster) -> Membership:
     read_settings = read_ahead(lambda: etcd.read_facts("conf"))
     listed = cluster.survivor.read_facts("members")
     return Membership(read_settings(), listed)
+
+
+def read_final_membership(etcd: EtcdMember, cluster: Cluster) -> Membership:
+    """Return `read_membership` without the members that this run is about to retire."""
+    current = read_membership(etcd, cluster)
+    api = current.listed.api
+    if api.members is None:
+        return current
+    staying = replace(api.members, members=cluster.without_retiring(api.members.members))
+    return replace(current, listed=replace(current.listed, api=replace(api, members=staying)))
 
 
 @dataclass(frozen=True)

@@ -13,6 +13,7 @@ from requorum.hosts.operations import (
 )
 from requorum.hosts.procedures.bump import operations as bump
 from requorum.hosts.procedures.certificates import operations as certificates
+from requorum.hosts.procedures.members import operations as retirement
 from requorum.hosts.procedures.quota import operations as space
 from requorum.hosts.procedures.restore import operations as restore
 from requorum.hosts.procedures.start import operations as restart

@@ -43,6 +43,7 @@ def resolve_decisions(inventory: Inventory, typed: Decisions, members: Collectio
         lost=tuple(sorted({*resolve("--lost", [name for name in typed.lost if name not in hostless]), *hostless})),
         survivor="".join(resolve("--survivor", [typed.survivor] if typed.survivor else [])),
         replace=resolve("--replace", typed.replace),
+        retire=resolve("--retire", typed.retire),
     )
     if faults:
         names = inventory.host_names

@@ -76,6 +76,7 @@ class K3sCluster(ManagedCluster[K3sRun]):
             "--undelete": request.undelete,
             "--to-revision or --rescue": request.to_revision,
             "--fence": request.decisions.fence,
+            "--retire": request.decisions.retire,
             "The inventory's `steps`": inventory.steps,
         }
         for what, is_given in inapplicable.items():

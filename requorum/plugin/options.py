@@ -360,12 +360,16 @@ def _typed_decisions(config: pytest.Config) -> Decisions:
     repair = "replace" if replaced else "quota"
     if (replaced or quota) and (other := _find_excluded(config, repair)):
         raise DecisionError(f"--{repair} cannot be combined with {other}, which makes no repair. Omit one of them.")
+    retired = _host_names(config, "--retire")
+    if retired and (other := _find_excluded(config, "retire")):
+        raise DecisionError(f"--retire cannot be combined with {other}. Retire the hosts in a run of their own.")
     differences = tuple(sorted(set(config.option.accept_difference or ())))
     if unknown := [kind for kind in differences if kind not in DIFFERENCES]:
         raise DecisionError(f"--accept-difference needs one of {', '.join(DIFFERENCES)}. Found {quoted(unknown[0])}.")
     typed = Decisions.parse(
         f"{option.flag} {value}" for option in DECISIONS for value in option.values_in(config.option)
     )
+    typed = replace(typed, retire=retired)
     return replace(typed, lost=lost, survivor="".join(survivor), replace=replaced, quota=quota, differences=differences)
 
 

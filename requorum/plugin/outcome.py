@@ -164,7 +164,11 @@ def outcome(run: BaseRun, final: Diagnosis | None, *, stopped: bool, refused: st
     healthy = tuple(name for name in serving if name not in total.exited and name not in too_slow)
     missing: tuple[str, ...] = ()
     if final is not None:
-        missing = (*(name for name in run.inventory.host_names if name not in healthy), *final.unknown_members)
+        retired: set[str] = set()
+        if final.verdict is Verdict.HEALTHY:  # Otherwise such a host may still be a member, which has failed.
+            retired = set(run.inventory.decisions.retire) - set(final.members)
+        expected = [name for name in run.inventory.host_names if name not in retired]
+        missing = (*(name for name in expected if name not in healthy), *final.unknown_members)
     count = [f"{len(healthy)} of {len(healthy) + len(missing)} members are healthy."] if healthy else []
     awaits: list[str] = []
     may_have_changed = total.changed or total.unknown

@@ -211,6 +211,8 @@ class StatefulSetCluster(ManagedCluster[StatefulSetRun]):
 
 def _refuse_inapplicable(request: Request) -> None:
     decisions = request.decisions
+    if decisions.retire:
+        raise usage_error("--retire does not apply to a StatefulSet, whose replicas decide which members it has.")
     if decisions.quota:
         raise usage_error(
             "--quota does not apply to a StatefulSet, so set `quota-backend-bytes` in its template instead."

@@ -20,6 +20,7 @@ from requorum.internal import (
     check_copy_complete,
     copy_data,
     discard_advice,
+    has_written_data,
     read_revision,
     record_snapshot,
     role,
@@ -30,13 +31,18 @@ from requorum.internal import (
 @role
 def serving_survivor(roles: Roles) -> set[str]:
     """Select the survivor if it was healthy in the survey, or serves once the stopped members have started."""
+    if roles.diagnosis.is_planned and not roles.diagnosis.removals:
+        return set()
     return set(roles.hosts(Role.SURVIVOR if roles.diagnosis.to_start else Role.HEALTHY_SURVIVOR))
 
 
 @role
 def failed_hosts(roles: Roles) -> set[str]:
     """Select the hosts that join as new members, except those whose data is copied only after their fence."""
-    return set(roles.hosts(Role.NEW_MEMBERS)) - {member.host for member in roles.diagnosis.replaced}
+    hosts = set(roles.hosts(Role.NEW_MEMBERS))
+    if roles.diagnosis.is_planned:  # A new host has not failed, and has nothing to copy.
+        hosts = {name for name in hosts if has_written_data(roles.reached[name])}
+    return hosts - {member.host for member in roles.diagnosis.replaced}
 
 
 @step(14, "Compare the healthy members", on=Role.CONTROL_NODE, when=ANSWERS, read_only=True)

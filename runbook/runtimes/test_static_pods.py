@@ -115,7 +115,8 @@ def test_restore_probe(host: Host, cluster: Cluster) -> None:
 def test_check_manifest_list(host: Host, cluster: Cluster) -> None:
     """An edit would restart kubeadm's pod, so it is left to the operator. Steps 40.5 and 51 have edited the stopped pods."""
     with postcondition("any setting that would harm a start without data is reported"):
-        tasks = initial_cluster_tasks(host.etcd.read_facts("conf"), cluster.survivor.members.members)
+        members = cluster.without_retiring(cluster.survivor.members.members)
+        tasks = initial_cluster_tasks(host.etcd.read_facts("conf"), members)
         note_each(tasks, topic="manual-task")
 
 

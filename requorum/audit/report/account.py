@@ -78,6 +78,8 @@ def account_of(report: Report) -> Account:
         "backups": _backups(report, recovery),
         "decisions": _decisions(recovery),
     }
+    if report.is_member_change and loss and loss.is_none:
+        del answers["data_loss"]  # Planned work raises no such question.
     if report.run and report.run.tried_steps:  # The other questions are about an incident.
         answers = {name: answers[name] for name in ("left_to_do", "decisions")}
     if report.run and report.run.mode == "restore-test":
@@ -126,6 +128,9 @@ def describe_restore_test(tested: RestoreTested) -> dict[str, Answer]:
 
 
 def _what_broke(report: Report, first: RunOutline) -> Answer:
+    if report.is_member_change:
+        hosts = ", ".join(report.repairs[0].hosts)
+        return Answer("Why", "Planned work", f"These hosts join or are retired: {hosts}.")
     hosts_by_fault: dict[str, list[str]] = {}
     for host, fault in first.faults:
         hosts_by_fault.setdefault(fault, []).append(host)

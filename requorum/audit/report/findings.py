@@ -25,6 +25,8 @@ _DATA = {
 
 def list_faults(report: Report) -> Iterator[tuple[str, str]]:
     """Yield the members that the first survey found failed, each with its state."""
+    if report.is_member_change:
+        return  # A new host has no data yet, and a retired one is meant to be stopped.
     members = report.verdict.hosts if report.verdict else ()
     first: dict[str, HostSurveyed] = {}
     for survey in report.hosts:

@@ -27,7 +27,17 @@ from requorum.audit.journal.records import (
     VerdictGiven,
 )
 from requorum.audit.plan_comparison import Comparison
-from requorum.audit.report.terms import REBUILD, RECOVERY, REPAIR, REPLAY, RESTORE, TRIAL, Terms
+from requorum.audit.report.terms import (
+    MEMBER_CHANGE,
+    MEMBER_CHANGE_NAME,
+    REBUILD,
+    RECOVERY,
+    REPAIR,
+    REPLAY,
+    RESTORE,
+    TRIAL,
+    Terms,
+)
 from requorum.common.times import between
 
 Recorded = TypeVar("Recorded")
@@ -272,7 +282,14 @@ class Report:
         if self.snapshot and self.snapshot.is_rebuild:
             restore = REBUILD
         terms = restore if self.is_restore else REPAIR if any(repair.is_alone for repair in self.repairs) else RECOVERY
+        if self.is_member_change:
+            terms = MEMBER_CHANGE
         return terms.rolled_back() if self.run and self.run.mode == "abort" else terms
+
+    @property
+    def is_member_change(self) -> bool:
+        """The run changes the members of a healthy cluster on purpose."""
+        return any(repair.name == MEMBER_CHANGE_NAME for repair in self.repairs)
 
     @property
     def is_restore(self) -> bool:

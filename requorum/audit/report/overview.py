@@ -30,10 +30,11 @@ def key_facts(report: Report, recovery: Recovery, *, is_outage_stated: bool = Fa
     """
     if report.run is None:
         return []
+    work = "Planned work" if report.is_member_change else "Repair"
     facts = [
         *_time_without_quorum(report, recovery, is_outage_stated=is_outage_stated),
         *(_snapshot(report) if report.is_restore else _survivor(report, recovery)),
-        *(Fact("Repair", repair.title, "\n".join(repair.hosts)) for repair in report.repairs),
+        *(Fact(work, repair.title, "\n".join(repair.hosts)) for repair in report.repairs),
         *_point_of_no_return(report, recovery),
         Fact("Operators" if len(recovery.operators) > 1 else "Operator", "\n".join(recovery.operators)),
         Fact("Reason", "\n".join(recovery.reasons)),
@@ -59,6 +60,8 @@ def _time_without_quorum(report: Report, recovery: Recovery, *, is_outage_stated
     if not recovery.outages:
         if not recovery.is_complete:
             yield Fact(label, "unknown", "An earlier run's journal is not available.", "#runs")
+        elif report.is_member_change:
+            return  # The account says that every survey found a quorum.
         elif recovery.has_begun(report) and recovery.runs[-1].verdict in ("degraded", "unfinished"):
             yield Fact(label, "none observed", "No survey found the quorum lost.")
         return

@@ -50,6 +50,9 @@ REPAIR = Terms(
     not_passed="No change was made that cannot be undone.",
     confirmed="repair",
 )
+MEMBER_CHANGE = Terms("member change", "CHANGED", confirmed="member change")
+MEMBER_CHANGE_NAME = "members"
+"""The name under which markers and journals record a planned change of the members."""
 TRIAL = Terms("trial", "TRIED", confirmed="trial")
 
 BY_HAND = "By hand, if etcd is a systemd service with its settings in /etc/etcd/etcd.conf and no separate WAL directory"

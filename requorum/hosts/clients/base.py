@@ -87,8 +87,9 @@ class ClientFixture(ABC, Generic[State]):
         return tuple(dict.fromkeys((*diagnosis.members, *diagnosis.to_start)))
 
     def listed(self) -> tuple[str, ...]:
-        """Return the hosts in the survivor's current member list, which is simulated under `--plan`."""
-        hosts = hosts_of(self._cluster.survivor.read_facts("members").members, self.addresses)
+        """Return the hosts in the survivor's current member list, except those that retire. `--plan` simulates that list."""
+        members = self._cluster.survivor.read_facts("members").members
+        hosts = hosts_of(self._cluster.without_retiring(members), self.addresses)
         return tuple(name for name in self._run.inventory.host_names if name in hosts)
 
     def surveyed(self, name: str) -> State:

@@ -100,6 +100,7 @@ def recall_decisions(
     if aborts or restores == bool(record.marker.restore):
         acceptance = _recall_accepted_loss(record, inventory, survey, aborts=aborts)
         remembered |= _recall_choices(record, accept_loss=acceptance.decisions.accept_loss)
+        remembered |= _recall_retired(markers, survey)
         notes += acceptance.notes
 
     pending = _drop_finished_replacements(remembered | typed, record, markers)
@@ -204,6 +205,15 @@ def _recall_choices(record: _Record, *, accept_loss: bool) -> Decisions:
         accept_no_auth=flags.accept_no_auth,
         quota=flags.quota,
     )
+
+
+def _recall_retired(markers: Sequence[Marker], survey: Survey) -> Decisions:
+    """Keep `--retire` from any marker, because the survivor itself may have been retired."""
+    names: set[str] = set()
+    for marker in markers:
+        if marker.decided:
+            names.update(Decisions.parse(marker.decided.flags).retire)
+    return Decisions(retire=tuple(sorted(names & set(survey))))
 
 
 def _drop_finished_replacements(decisions: Decisions, record: _Record, markers: Sequence[Marker]) -> Recalled:

@@ -99,6 +99,8 @@ def describe_awaited(run: Run, final: Diagnosis, missing: Sequence[str]) -> list
     for name in (*(name for name in missing if name not in explained), *run.unreachable_client_hosts):
         host = run.all_hosts.get(name)
         again = "the command without `--lost`" if name in lost else "the same command again"
+        if name in run.inventory.decisions.retire and name in run.reached:
+            continue  # Nobody waits for it.
         if name in lost and name in run.reached and name not in run.current_diagnosis.plan(Postponed).hosts(FENCE):
             lines.append(f"{short_names([name], run)} is declared lost and stays fenced. To let it join, run {again}.")
         elif isinstance(host, HostWithoutMember) and host.is_reset_node:
@@ -134,6 +136,8 @@ def describe_awaited(run: Run, final: Diagnosis, missing: Sequence[str]) -> list
     if emptied:
         lines += _describe_emptied(run, emptied)
     retired = set(final.missing) - explained - {host.name for host in emptied}
+    if run.current_diagnosis.is_planned:
+        retired -= set(run.current_diagnosis.retiring)  # Their step has left a task.
     # A degraded cluster may still list these hosts' members.
     if final.verdict is not Verdict.DEGRADED and (retirement := advise_retirement(run.inventory, retired)):
         lines.append(retirement)

@@ -97,6 +97,8 @@ def _was_seen_restarting(facts: HostFacts) -> bool:
 def _data_state(facts: HostFacts, diagnosis: HostDiagnosis) -> str:
     if facts.data is not None and facts.data.error:
         return "in use" if facts.data.busy else "unreadable"
+    if not facts.has_data and diagnosis.is_planned and not facts.db_only_revision:
+        return "none yet"
     if not facts.has_data:
         # etcd creates an empty database when it starts without data.
         return "only a database" if facts.machine.has_database and facts.db_only_revision else "gone"

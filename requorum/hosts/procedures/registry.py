@@ -19,6 +19,7 @@ from requorum.hosts.procedures.certificates.fixture import Authority as Authorit
 from requorum.hosts.procedures.certificates.procedure import CertificateRepair
 from requorum.hosts.procedures.histories import HistoryRepair
 from requorum.hosts.procedures.manual_force import ManualForceRepair
+from requorum.hosts.procedures.members.procedure import ChangeMembers
 from requorum.hosts.procedures.outline import find_needless_records
 from requorum.hosts.procedures.quota.facts import measure_usage as measure_usage
 from requorum.hosts.procedures.quota.procedure import FreeSpace, RaiseQuota
@@ -46,6 +47,7 @@ REPAIRS: list[type[Repair]] = [
     RaiseQuota,
     StartRepair,
     AlignSettings,  # It gives way to every other repair.
+    ChangeMembers,  # It gives way too, and so has to see all others.
 ]
 """In the order in which they are diagnosed and described. The numbers of their steps decide when they run.
 
@@ -82,6 +84,8 @@ class Procedures:
             (abort,) if abort.applies() else (main, *(repair for repair in self.repairs if repair.applies()))
         )
         """Those that the run carries out, under one confirmation."""
+        if run.diagnosis and run.diagnosis.is_planned:
+            self.active = (named,)  # Nothing is recovered.
         self.leading = abort if abort.applies() else named
         """The one after which the run is named."""
         if run.request.undelete is not None:

@@ -221,6 +221,7 @@ class Roles:
         survivor = {diagnosis.survivor}
         affected = self._affected()
         final = {diagnosis.survivor, *diagnosis.members, *diagnosis.to_start, *diagnosis.joiners}
+        final -= set(diagnosis.retiring)
         pods = {name for name, facts in reached.items() if facts.advisor.is_run_by_kubelet} & affected
         kubeadm = {name for name, facts in reached.items() if facts.advisor.restarts_on_edit}
         unedited = kubeadm | {name for name, facts in reached.items() if not facts.advisor.edits_settings}

@@ -67,6 +67,7 @@ REFUSED = {
     "--ask-become-pass": Request(ask_become_pass=True),
     "--quota": Request(Decisions(quota=4 << 30)),
     "--fence": Request(Decisions(fence=True)),
+    "--retire": Request(Decisions(retire=("etcd-0",))),
     "--accept-difference": Request(Decisions(differences=("v2",))),
 }
 

@@ -280,7 +280,7 @@ class Outage:
 
 
 def may_join(inventory: Inventory, name: str) -> bool:
-    if inventory.consent.keeps_stopped(name):
+    if inventory.consent.keeps_stopped(name) or name in inventory.decisions.retire:
         return False
     return inventory.etcd.rejoin is None or name in inventory.etcd.rejoin
 

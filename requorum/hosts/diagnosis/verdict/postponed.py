@@ -46,6 +46,7 @@ def with_postponed(diagnosis: HostDiagnosis, work: PostponedWork, inventory: Inv
         return diagnosis
     if work.host in diagnosis.to_start:
         diagnosis = _without_start(diagnosis, work.host)
+    diagnosis = replace(diagnosis, retiring=())  # No member leaves before every new one has joined.
     joiners = tuple(name for name in diagnosis.joiners if name != work.host)
     return replace(diagnosis, joiners=joiners, missing=in_order(inventory, {*diagnosis.missing, work.host}))
 

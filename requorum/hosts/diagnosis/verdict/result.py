@@ -42,6 +42,10 @@ class HostDiagnosis(Diagnosis):
     """The survivor is running, and the leader of another history can send it entries."""
     lacks_login: bool = False
     """etcd requires a login, and the run has none. It only starts members."""
+    is_planned: bool = False
+    """The run changes the members of a healthy cluster, and does nothing else."""
+    retiring: tuple[str, ...] = ()
+    """The hosts that leave on purpose, once the joins are done. Those that have not left yet are also in `members`."""
 
     @property
     def restore(self) -> Restore | None:
