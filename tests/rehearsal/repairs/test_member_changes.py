@@ -103,6 +103,7 @@ def test_clients_follow_a_move(labs, tmp_path: Path) -> None:
         checked = run(lab, "checks/", inventory=inventory_of(lab, staying, tmp_path / "edited.yaml"))
         assert checked.exit == 0, checked.output
 
+    lab.lead("etcd-2")  # The survivor is then one of the retired members.
     assert_moved(retired=OLD[1:], staying=OLD[:1])
     for name in OLD[1:]:
         lab.run(name, "rm -r /var/lib/etcd/member")

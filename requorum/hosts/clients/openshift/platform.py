@@ -102,7 +102,7 @@ def _masters_to_change(run: Run) -> tuple[str, ...]:
     diagnosis = run.current_diagnosis
     listed = run.reached[diagnosis.survivor].api.members if diagnosis.survivor in run.reached else None
     changes_members = diagnosis.verdict in (Verdict.LOST, Verdict.RESTORE) or diagnosis.joiners or diagnosis.removals
-    if changes_members or listed is None:
+    if changes_members or diagnosis.retiring or listed is None:
         return names
     known = host_addresses(run.inventory, run.survey)
     wanted = hosts_of(listed.members, known)

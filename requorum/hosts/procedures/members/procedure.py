@@ -112,7 +112,7 @@ class ChangeMembers(Repair):
         members = f"The cluster will have {plural(count, 'member')}."
         if count % 2:
             return members
-        return f"{members} Its quorum of {count // 2 + 1} spares no more of them than that of {count - 1} would."
+        return f"{members} That is no more available than a cluster of {count - 1}."
 
     def outline(self) -> Iterator[str]:
         diagnosis = self.run.current_diagnosis
