@@ -65,3 +65,6 @@ backup:
 
 # Ask for the cluster's name before anything destructive. Keep this true for any cluster that is in use.
 confirm: true
+
+# Allow `recover --drill`, which stops the healthy cluster in order to rehearse its recovery.
+drills: false

@@ -41,7 +41,7 @@ from requorum.internal import (
 
 START_ON_COPY = "replace the data with the forced copy, and start etcd"
 START_WITH_FLAG = "start etcd with --force-new-cluster"
-UNACKNOWLEDGED = "They may include writes that timed out for the client, or that the lost majority overwrote."
+UNACKNOWLEDGED = "They may include writes that timed out for the client, or that a later leader overwrote."
 
 
 @step(

@@ -37,7 +37,7 @@ RESTART_SECONDS = 60
 
 _ANNOUNCES_STOP = re.compile(
     r"Restore: [^:]+ etcd will be stopped there|The cluster will be stopped|[Ss]top:? Every member"
-    r"|Start a new cluster from the snapshot"
+    r"|Start a new cluster from the snapshot|This drill is a real outage"
 )
 _ANNOUNCES_PAUSE = re.compile(r"[Ww]rites (will|may) pause|can interrupt writes")
 _CONSENT = ("--accept-loss", "--restore")

@@ -86,6 +86,7 @@ def command(
         undelete=_current.undelete if restore is None and to_revision is None else None,
         renew_certificates=_current.renew_certificates and not (snapshot or revision),
         defragment=_current.defragment and not (snapshot or revision),
+        drill=_current.drill and not (snapshot or revision),
         identities=_current.identities or ((KEY_FILE,) if needs_key or snapshot.endswith(".age") else ()),
     ).command(mode)
 
@@ -95,7 +96,9 @@ def plain(
 ) -> str:
     """Return the command for this run's cluster with these decisions in place of this run's own, ready to paste."""
     decisions |= Decisions(skip_step=_current.decisions.skip_step)
-    request = replace(_current, decisions=decisions, restore="", to_revision="", undelete=None, run_step=())
+    request = replace(
+        _current, decisions=decisions, restore="", to_revision="", undelete=None, run_step=(), drill=False
+    )
     return replace(request, renew_certificates=renew_certificates, defragment=defragment).command(mode)
 
 

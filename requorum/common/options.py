@@ -206,7 +206,7 @@ EXCLUDED = {
         *(option.name for option in DECISIONS if option.name not in ("accept-pause", "skip-step")),
     ),
     "assume-lost": ("drill", *_OTHER_WORK),
-    "drill": ("preconditions", "plan-file", *_OTHER_WORK),
+    "drill": ("preconditions", "plan-file", "survivor", *_OTHER_WORK),
     "run-step": (
         *("abort", "preconditions", "plan-file", "renew-certificates", "defragment"),
         *_RESTORES,

@@ -100,7 +100,7 @@ class Request:
     @property
     def is_for_healthy_cluster(self) -> bool:
         """The run must never turn into a recovery, whatever its survey finds."""
-        return self.defragment or bool(self.run_step)
+        return self.defragment or bool(self.run_step or self.assume_lost)
 
     @property
     def option_names(self) -> set[str]:

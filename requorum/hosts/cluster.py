@@ -10,7 +10,7 @@ from requorum.common import invocation
 from requorum.common.request import Request
 from requorum.hosts.clients.registry import platforms_for
 from requorum.hosts.facts.without_member import emptied_hosts
-from requorum.hosts.plugin import early_changes, outcome, steps, survey
+from requorum.hosts.plugin import early_changes, exercises, outcome, steps, survey
 from requorum.hosts.plugin import early_steps as early
 from requorum.hosts.plugin.plan_basis import basis_of
 from requorum.hosts.plugin.targets import targets
@@ -61,7 +61,7 @@ class HostCluster(ManagedCluster[Run]):
     def _examine(self, console: Console, *, may_change: bool) -> None:
         """Survey and decide. If data is put back or hosts are fenced first, do so again after that change."""
         run = self.run
-        may_change = may_change and not run.request.is_for_healthy_cluster
+        may_change = may_change and not run.request.is_for_healthy_cluster and not run.request.drill
         with reporting_progress(run, console.write, console.status):
             inspection.examine(run, may_go_ahead=may_change)
             if run.unanswered and (early_changes.find_sources(run) or early_changes.find_unfenced(run)):
@@ -71,6 +71,7 @@ class HostCluster(ManagedCluster[Run]):
                 self._change_early(console, early_changes.put_data_back)
             if may_change and early_changes.find_unfenced(run):
                 self._change_early(console, early_changes.fence_hosts)
+            exercises.assume_outage(run)
         finally:
             inspection.record_survey(run)
         if run.request.run_step:
@@ -86,7 +87,9 @@ class HostCluster(ManagedCluster[Run]):
     def examine_again(self, *, is_stale: bool) -> None:
         if is_stale or any(facts.lock.run for facts in self.run.all_reached.values()):
             self.run.local_state.put(EarlyResults())
+            self.run.assumed = None
             inspection.examine(self.run, may_go_ahead=True)
+            exercises.assume_outage(self.run)
             inspection.record_verdict(self.run)
 
     def diagnose_at_end(self) -> Diagnosis:

@@ -55,6 +55,14 @@ def resolve_decisions(inventory: Inventory, typed: Decisions, members: Collectio
     return resolved
 
 
+def resolve_host(inventory: Inventory, name: str, flag: str) -> str:
+    """Return the etcd host that a flag names, spelled as in the inventory. Raises DecisionError."""
+    full_name = expand_host(name, inventory.host_names)
+    if full_name not in inventory.host_names:
+        raise DecisionError(_describe_unknown(inventory, flag, full_name))
+    return full_name
+
+
 def can_name_member(name: str, hosts: Collection[str]) -> bool:
     """Return whether `--lost` can take a name for a member: it is one plain word that does not suggest one of these hosts."""
     is_host = expand_host(name, hosts) in hosts or match_host_name(name, tuple(hosts))

@@ -5,7 +5,19 @@ import re
 from collections.abc import Sequence
 from functools import lru_cache
 
-TOP_FIELDS = ("cluster", "ssh", "etcd", "masters", "nodes", "groups", "ansible_inventory", "backup", "confirm", "steps")
+TOP_FIELDS = (
+    "cluster",
+    "ssh",
+    "etcd",
+    "masters",
+    "nodes",
+    "groups",
+    "ansible_inventory",
+    "backup",
+    "confirm",
+    "steps",
+    "drills",
+)
 _LAUNCHING_FIELDS = ("start_command", "stop_command", "log_file", "settings", "harmless_scripts")
 ETCD_FIELDS = (
     "hosts",

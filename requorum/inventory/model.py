@@ -178,6 +178,8 @@ class Inventory:
     """The names of each group's hosts, which may also be etcd hosts or client-only hosts."""
     group_hosts: tuple[PlainHost, ...] = field(default=(), kw_only=True)
     """The hosts that are only in groups. They are never surveyed, locked or marked."""
+    drills: bool = field(default=False, kw_only=True)
+    """A drill may stop this cluster."""
     source: bytes = field(default=b"", repr=False, compare=False)
     """The file's bytes as they were loaded."""
     warnings: tuple[str, ...] = field(default=(), compare=False)

@@ -91,6 +91,7 @@ def read_inventory(path: Path, sha256: str, root: yaml.Node) -> Inventory:
     ansible = _ansible(fields.get("ansible_inventory"), base_dir)
     backup = read_backup_section(fields.get("backup"), base_dir)
     confirm = boolean_field(fields, "confirm", default=True)
+    drills = boolean_field(fields, "drills", default=False)
     steps = read_steps(fields.get("steps"), base_dir)
     groups = _groups(fields.get("groups"), (*(etcd.hosts if etcd else ()), *masters, *nodes), login, base_dir)
     error = problems.error()
@@ -101,7 +102,7 @@ def read_inventory(path: Path, sha256: str, root: yaml.Node) -> Inventory:
     warnings = tuple(problems.warnings)
     kind = K3sInventory if etcd.runtime in ("k3s", "rke2") else Inventory
     inventory = kind(path, sha256, cluster, etcd, masters, ansible, backup, confirm, nodes, steps, warnings=warnings)
-    return replace(inventory, groups=groups.names, group_hosts=groups.hosts)
+    return replace(inventory, groups=groups.names, group_hosts=groups.hosts, drills=drills)
 
 
 def required_field(parent: Value, fields: dict[str, Value], name: str, fix: str) -> Value | None:

@@ -220,6 +220,10 @@ class Controller(StepRunner):
         self._approval.require(self.sites)
         run.create_backup_folder()
         self._is_confirmed = True
+        if run.assumed:
+            self._write(labelled("drill", "Taking a backup, and stopping the cluster."))
+            with reporting_progress(run, self._write, self._status):
+                hooks_of(run).begin_outage()
 
     def _check_locks(self, *, may_change: bool) -> None:
         run = self.run
@@ -534,7 +538,8 @@ class Controller(StepRunner):
         seal = self._evidence.lines[:1]
         if self._evidence.is_sealed and not (total.changed or total.unknown or self._is_verbose):
             seal = []
-        return [*copies, *plan_file, *self._approval.summary(), *seal, *self._evidence.lines[1:]]
+        times = [labelled("measured", self._evidence.drill_times)] if self._evidence.drill_times else []
+        return [*times, *copies, *plan_file, *self._approval.summary(), *seal, *self._evidence.lines[1:]]
 
     @property
     def _answer(self) -> str:

@@ -26,6 +26,7 @@ from requorum.run.base_run import BaseRun
 lazy from requorum.audit.integrity.verify import NotARunError
 lazy from requorum.audit.report.account import account_of
 lazy from requorum.audit.report.allure_page import AllureError, deliver_results, write_page_if_installed
+lazy from requorum.audit.report.drill import describe_drill_times
 lazy from requorum.audit.report.enclosure import enclose_earlier_runs
 lazy from requorum.audit.report.html import compile_templates
 lazy from requorum.audit.report.render import RenderError, StillRunningError, read_report, render_missing, write_all
@@ -56,6 +57,8 @@ class Evidence:
         self._descriptor: int | None = None
         self.stated_loss = ""
         """The headline of the loss in the reports; empty if they have none."""
+        self.drill_times = ""
+        """What the reports of a drill say about its duration."""
         self.lines: list[str] = []
         """The lines about the seal and the report."""
         self.is_sealed = False
@@ -159,6 +162,8 @@ class Evidence:
         except (OSError, RenderError) as error:
             return _unwritten_report(self._run.folder, error)
         account = account_of(report)
+        if report.exercise == "drill":
+            self.drill_times = describe_drill_times(report, account.recovery)
         if loss := account.answers.get("data_loss"):
             self.stated_loss = loss.headline
             if account.loss and account.loss.learnt:

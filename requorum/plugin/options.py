@@ -23,7 +23,7 @@ from requorum.common.parsing.location import parse_location
 from requorum.common.request import Request, UndeleteRequest
 from requorum.etcd.snapshot import LATEST, RESCUE
 from requorum.inventory import Inventory, InventoryError, find_duplicates, find_misplaced, load
-from requorum.inventory.decisions import DecisionError, resolve_decisions, with_decisions
+from requorum.inventory.decisions import DecisionError, resolve_decisions, resolve_host, with_decisions
 from requorum.inventory.problem import quoted
 from requorum.plugin.output.layout import wrap
 from requorum.plugin.own_repository import TYPED_PATH, with_own_steps
@@ -265,7 +265,7 @@ def bound_workers(config: pytest.Config, hosts: int) -> None:
 
 def plain_request(config: pytest.Config) -> Request:
     """Return a request with the options that need no inventory and no interpretation."""
-    interpreted = ("inventory", "restore", "to_revision", "undelete", "run_step")
+    interpreted = ("inventory", "restore", "to_revision", "undelete", "run_step", "assume_lost")
     names = {field.name for field in fields(Request)} & {option.attribute for option in OPTIONS.values()}
     values = {name: getattr(config.option, name) for name in names if name not in interpreted}
     given = {name: value for name, value in values.items() if value is not None}
@@ -334,6 +334,8 @@ def request_of(config: pytest.Config) -> tuple[Request, Inventory]:
         renew_certificates=_is_renewal(config, inventory),
         defragment=_is_defragmentation(config, inventory),
         run_step=_steps_to_try(config),
+        drill=_is_drill(config, inventory),
+        assume_lost=_assumed_losses(config, inventory),
         identities=tuple(map(str, identities)),
     )
     inventory = with_own_steps(inventory.with_identities(identities), config)
@@ -461,6 +463,48 @@ def _is_defragmentation(config: pytest.Config, inventory: Inventory) -> bool:
     else:
         return True
     raise usage_error(f"--defragment {fault}", "Nothing was changed.")
+
+
+def _refuse_exercise(config: pytest.Config, inventory: Inventory, name: str) -> None:
+    """Raise UsageError if a preview or a drill does not apply to the inventory, or to the other options."""
+    if inventory.kind == "statefulset":
+        fault = (
+            "does not apply to a StatefulSet, whose recovery depends on volumes that only an outage lets Requorum read."
+        )
+    elif inventory.kind != "hosts":
+        fault = "does not apply to k3s or RKE2, where Requorum changes nothing and runs no recovery itself."
+    elif other := _find_excluded(config, name):
+        fault = f"cannot be combined with {other}. Omit one of them."
+    else:
+        return
+    raise usage_error(f"--{name} {fault}", "Nothing was changed.")
+
+
+def _is_drill(config: pytest.Config, inventory: Inventory) -> bool:
+    """Return whether --drill is given. An abort ignores it. Raises UsageError."""
+    if config.option.abort or not config.option.drill:
+        return False
+    _refuse_exercise(config, inventory, "drill")
+    if not inventory.drills and not config.option.plan:
+        raise usage_error(
+            f"A drill stops cluster {inventory.cluster}, and its inventory does not allow that. Nothing was changed.",
+            f"To allow it, add the line `drills: true` to {inventory.path}.",
+        )
+    return True
+
+
+def _assumed_losses(config: pytest.Config, inventory: Inventory) -> tuple[str, ...]:
+    """Return the hosts of --assume-lost, by their names in the inventory. Raises UsageError."""
+    if not config.option.assume_lost:
+        return ()
+    if not config.option.plan:
+        raise usage_error(f"--assume-lost applies only to {invocation.name('plan')}.", "Nothing was changed.")
+    _refuse_exercise(config, inventory, "assume-lost")
+    try:
+        names = [resolve_host(inventory, name, "--assume-lost") for name in _host_names(config, "--assume-lost")]
+    except DecisionError as error:
+        raise usage_error(str(error), "Nothing was changed.") from None
+    return tuple(name for name in inventory.host_names if name in names)
 
 
 def _steps_to_try(config: pytest.Config) -> tuple[str, ...]:

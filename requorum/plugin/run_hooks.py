@@ -28,6 +28,9 @@ class RunHooks:
         """Run any steps that precede the confirmation, and return whether they have passed."""
         return True
 
+    def begin_outage(self) -> None:
+        """Stop the cluster if a drill has been confirmed, and survey it again."""
+
     def begin_steps(self) -> None:
         """Start any work that the controller does beside the steps."""
 

@@ -84,6 +84,16 @@ class ChosenForce:
 
 
 @dataclass(frozen=True)
+class Exercise:
+    """An outage that is only planned for. The cluster itself is healthy."""
+
+    name: str = ""
+    """It is a `preview`, or a `drill` that has yet to stop the cluster."""
+    hosts: tuple[str, ...] = ()
+    """The hosts whose data a preview assumes to be lost, or that a drill is going to stop."""
+
+
+@dataclass(frozen=True)
 class Diagnosis:
     """The verdict and everything that follows from it. Hosts are listed in the order of the inventory."""
 
@@ -160,6 +170,8 @@ class Diagnosis:
     @property
     def reported_verdict(self) -> Verdict:
         """The verdict to show and record. A chosen force takes the steps of LOST, although quorum is not lost."""
+        if self.has_plan(Exercise):
+            return Verdict.HEALTHY
         return self.plan(ChosenForce).verdict if self.is_force_chosen else self.verdict
 
     @property

@@ -207,6 +207,10 @@ class VerdictGiven:
     """The value that `loss` puts into words; None if no loss is stated."""
     checkpoint: Checkpoint | None = None
     """Only a check records one."""
+    exercise: str = ""
+    """It is `preview` or `drill` if the outage is one of those."""
+    variables: tuple[tuple[str, str], ...] = ()
+    """In a preview, each host with the shell lines that set the variables of `PlannedStep.by_hand`."""
 
     @property
     def forces(self) -> bool:

@@ -4,12 +4,13 @@ report.html, the Allure results and summary.json all show this one value, so the
 """
 
 from collections import Counter
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Literal
 
 from requorum.audit.journal.records import BackupVerified, RestoreTested, RunOutline, StoreMeasured
 from requorum.audit.journal.tasks import list_inherited_tasks
 from requorum.audit.report.conclusion import Conclusion, conclude
+from requorum.audit.report.drill import describe_drill_times
 from requorum.audit.report.findings import list_repeated_steps, list_task_notes
 from requorum.audit.report.loss import StatedLoss, assess_loss
 from requorum.audit.report.model import Report
@@ -80,7 +81,13 @@ def account_of(report: Report) -> Account:
     }
     if report.is_member_change and loss and loss.is_none:
         del answers["data_loss"]  # Planned work raises no such question.
-    if report.run and report.run.tried_steps:  # The other questions are about an incident.
+    if report.exercise == "drill":
+        answers["what_broke"] = Answer("What broke", "Nothing: this is a drill")
+        if times := describe_drill_times(report, recovery):
+            over = answers["is_over"]
+            answers["is_over"] = over and replace(over, detail=times)
+    is_trial = bool(report.run and report.run.tried_steps)
+    if is_trial or report.exercise == "preview":  # The other questions are about an incident.
         answers = {name: answers[name] for name in ("left_to_do", "decisions")}
     if report.run and report.run.mode == "restore-test":
         answers = {**describe_restore_test(report.restore_test or RestoreTested())}

@@ -150,6 +150,10 @@ def _succeeded(report: Report, run: Run, ended: Ended) -> _Outcome:
     noun, done = report.terms.noun, report.terms.done
     if run.tried_steps:
         return "good", done if run.mode == "trial" else "PLAN", changes, _as_sentence(ended.answer)
+    if report.exercise == "preview":
+        return "good", "PROCEDURE", changes, "The cluster is healthy. This page shows a recovery from an assumed loss."
+    if report.exercise == "drill" and run.mode == "plan":
+        return "good", "PLAN", changes, "This page shows what a drill would do."
     is_empty = _is_healthy(report) and report.verdict is not None and report.verdict.never_written
     if is_empty and not report.terms.is_rollback and not ended.missing and not changed:
         explanation = (

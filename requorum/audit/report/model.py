@@ -3,6 +3,7 @@
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field
 from enum import Enum
+from itertools import groupby
 from typing import Generic, Literal, TypeVar
 
 from requorum.audit.journal.changes import ChangeReport, CommandReport
@@ -28,6 +29,7 @@ from requorum.audit.journal.records import (
 )
 from requorum.audit.plan_comparison import Comparison
 from requorum.audit.report.terms import (
+    DRILL,
     MEMBER_CHANGE,
     MEMBER_CHANGE_NAME,
     REBUILD,
@@ -272,10 +274,22 @@ class Report:
     restore_test: RestoreTested | None = None
 
     @property
+    def exercise(self) -> str:
+        """See `VerdictGiven.exercise`."""
+        return self.verdict.exercise if self.verdict else ""
+
+    @property
+    def steps_by_title(self) -> list[list[StepReport]]:
+        """The steps in order, with the hosts of each together."""
+        return [list(steps) for _, steps in groupby(self.steps, key=lambda step: step.name)]
+
+    @property
     def terms(self) -> Terms:
         """The words for the procedure after which the run is named."""
         if self.run and self.run.tried_steps:
             return TRIAL
+        if self.exercise == "drill":
+            return DRILL.rolled_back() if self.run and self.run.mode == "abort" else DRILL
         restore = RESTORE
         if self.snapshot and (self.snapshot.to_revision or self.snapshot.copies_old_data):
             restore = REPLAY

@@ -61,6 +61,7 @@ MEANINGS = {
     "test_hold_names": Meaning("fence", "fenced", on_all=True),
     "test_stop_member": Meaning("fence", "fenced"),
     "test_fence": Meaning("fence", "fenced", on_all=True),
+    "stop_for_drill": Meaning("fence", "fenced"),
     "test_fence_emptied": Meaning("fence", "fenced"),
     "test_fence_stale_member": Meaning("fence", "fenced"),
     "test_back_up_data": Meaning("back up"),
@@ -109,6 +110,8 @@ def function_of(step: str) -> str:
 def outline_of(report: Report) -> RunOutline:
     run = report.run
     verdict = report.verdicts[0] if report.verdicts else None
+    # A drill's first verdict only expects no loss. The survey after its stop is what establishes that.
+    assessed = report.verdicts[-1] if report.exercise == "drill" else verdict
     states = tuple(sorted(_states(report), key=lambda change: change.at))
 
     # The point of no return is the earliest crossing that is known to have passed, or else the earliest of any kind.
@@ -140,7 +143,7 @@ def outline_of(report: Report) -> RunOutline:
         verdict=verdict.record.verdict if verdict else "",
         is_force_chosen=verdict.record.is_force_chosen if verdict else False,
         surveyed_at=verdict.at if verdict else "",
-        loss=verdict.record.loss if verdict else "",
+        loss=assessed.record.loss if assessed else "",
         leader_lost_at=verdict.record.leader_lost_at if verdict else "",
         writable_at=writes[0][0] if writes else "",
         relapses=tuple((began, at) for at, began in writes[1:]),
@@ -155,7 +158,7 @@ def outline_of(report: Report) -> RunOutline:
         decisions=tuple(list_decisions(report)),
         backups=tuple(report.backups),
         before=find_store_before(report),
-        assessed_loss=verdict.record.assessed_loss if verdict else None,
+        assessed_loss=assessed.record.assessed_loss if assessed else None,
         discarded=tuple(replace(record, only=(), changed=(), deleted=()) for record in report.discarded),
         # The steps of the first release had other IDs, so no later run could close their tasks.
         tasks=tuple(note for note in list_task_notes(report) if not note_topic(note.text)),

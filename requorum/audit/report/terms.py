@@ -50,6 +50,7 @@ REPAIR = Terms(
     not_passed="No change was made that cannot be undone.",
     confirmed="repair",
 )
+DRILL = Terms("drill", "DRILLED", confirmed="drill")
 MEMBER_CHANGE = Terms("member change", "CHANGED", confirmed="member change")
 MEMBER_CHANGE_NAME = "members"
 """The name under which markers and journals record a planned change of the members."""

@@ -178,6 +178,8 @@ class Marker:
     """The hosts from whose data the cluster has continued before it was inspected. The recovery ends with that."""
     damage: str = ""
     """What that inspection has found."""
+    drill: bool = False
+    """A drill has stopped the members, so the recovery forces a new cluster although they have their data."""
 
     @property
     def any_bump(self) -> DatabaseBump | Restore | None:

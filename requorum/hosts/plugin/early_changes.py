@@ -51,7 +51,7 @@ def _confirm_and_lock(run: Run, config: pytest.Config, write: Write, describe: C
             raise NotConfirmedError("The cluster has changed since you confirmed.", RERUN)
 
 
-def _apply_on_hosts(
+def apply_on_hosts(
     run: Run, name: str, number: float, title: str, changes: Mapping[str, list[Change]]
 ) -> dict[str, str]:
     """Apply each host's changes as a journaled step, even if another host's have failed. Return the errors by host."""
@@ -97,7 +97,7 @@ def put_data_back(run: Run, config: pytest.Config, write: Write) -> None:
     """Confirm, lock the hosts and put the files back. Raises NotConfirmedError, LockedError and EarlyChangeError."""
     _confirm_and_lock(run, config, write, _describe_put_back)
     changes = {name: put_back(run.reached[name], source, run.name) for name, source in find_sources(run).items()}
-    if errors := _apply_on_hosts(run, "put_back", 9, "Put the member's data back", changes):
+    if errors := apply_on_hosts(run, "put_back", 9, "Put the member's data back", changes):
         text = "\n".join(f"The data of {name} could not be put back: {error}" for name, error in errors.items())
         raise EarlyChangeError(text, f"Do not stop or restart etcd there. Correct the cause. {RERUN}")
     write("", "")
@@ -150,7 +150,7 @@ def fence_hosts(run: Run, config: pytest.Config, write: Write) -> None:
     """Confirm, lock the hosts and fence them. Raises NotConfirmedError, LockedError and EarlyChangeError."""
     _confirm_and_lock(run, config, write, _describe_fence)
     changes = {name: fence_host(run.reached[name]) for name in find_unfenced(run)}
-    if errors := _apply_on_hosts(run, "early_fence", 9.5, "Fence the emptied or removed member", changes):
+    if errors := apply_on_hosts(run, "early_fence", 9.5, "Fence the emptied or removed member", changes):
         text = "\n".join(f"{name} could not be fenced: {error}" for name, error in errors.items())
         raise EarlyChangeError(text, f"Start no other member. Correct the cause. {RERUN}")
     write(labelled("fenced", ", ".join(changes)) + "\n", "")

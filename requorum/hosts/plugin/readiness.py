@@ -6,12 +6,11 @@ assumed: the facts are those of the real hosts.
 
 from collections.abc import Collection
 from contextlib import suppress
-from dataclasses import replace
 
 import pytest
 
-from requorum.hosts.diagnosis.verdict.members import may_join
 from requorum.hosts.diagnosis.verdict.result import HostDiagnosis
+from requorum.hosts.procedures.preview import assume_outage
 from requorum.hosts.recovery.roles import Role
 from requorum.hosts.recovery.run import Run
 from requorum.inventory import Inventory
@@ -50,11 +49,7 @@ def _assumed_outages(inventory: Inventory, healthy: HostDiagnosis, reached: Coll
     members = healthy.members
 
     def outage(verdict: Verdict, remaining: tuple[str, ...]) -> HostDiagnosis:
-        others = tuple(name for name in reached if name not in remaining)
-        joiners = tuple(name for name in others if may_join(inventory, name))
-        missing = tuple(name for name in inventory.host_names if name not in (*remaining, *joiners))
-        roles = replace(healthy, survivor=remaining[0], members=remaining, others=others, joiners=joiners)
-        return replace(roles, verdict=verdict, missing=missing)
+        return assume_outage(inventory, healthy, reached, verdict, remaining)
 
     outages = [outage(Verdict.LOST, (name,)) for name in members]
     if len(members) >= _SMALLEST_WITH_SPARE:
@@ -95,7 +90,7 @@ class ReadinessRunner:
     def pytest_pyfunc_call(self, pyfuncitem: pytest.Function) -> bool | None:
         """Evaluate a step's preconditions in each outage. A step that evaluated none ends as deferred, not as passed."""
         step: Step = getattr(pyfuncitem.obj, ATTRIBUTE)
-        if not self._run.checks_readiness:
+        if not (self._run.checks_readiness or self._run.assumed):
             return None
         context, parameters = current_step(), parameter_names(pyfuncitem.obj)
         arguments = {name: value for name, value in pyfuncitem.funcargs.items() if name in parameters}
@@ -107,7 +102,7 @@ class ReadinessRunner:
             except DeferredError as error:  # raised between the phases, so the rest of the step is unknown
                 context.deferred = str(error)
 
-        if _needs_no_outage(step):
+        if _needs_no_outage(step) or self._run.assumed:  # The plan of a preview or a drill has its one outage.
             evaluate()
         elif outages := [outage for outage, names in _outages(self._run, step) if context.host in names]:
             for outage in outages:

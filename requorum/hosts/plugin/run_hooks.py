@@ -12,7 +12,7 @@ from requorum.audit.journal.file import JournalError
 from requorum.hosts.diagnosis.verdict.result import HostDiagnosis
 from requorum.hosts.facts.without_member import NO_MEMBER, HostWithoutMember, hosts_without_member
 from requorum.hosts.plugin import early_steps as early
-from requorum.hosts.plugin import groups, outcome, postponing, steps, survey
+from requorum.hosts.plugin import exercises, groups, outcome, postponing, steps, survey
 from requorum.hosts.plugin.readiness import ReadinessRunner
 from requorum.hosts.procedures.registry import Procedures
 from requorum.hosts.recovery import locks, waits
@@ -48,6 +48,10 @@ class HostRunHooks(RunHooks):
 
     def run_early_steps(self, config: pytest.Config) -> bool:
         return early.run_early_steps(config, self._run)
+
+    def begin_outage(self) -> None:
+        if self._run.assumed:
+            exercises.stop_majority(self._run)
 
     def begin_steps(self) -> None:
         run = self._run

@@ -22,6 +22,7 @@ from requorum.hosts.procedures.maintenance import is_maintenance
 from requorum.hosts.procedures.outlook import look_ahead
 from requorum.hosts.procedures.overtaken import end_overtaken_repairs
 from requorum.hosts.procedures.performance import correct_activities, correct_positions, list_given_up, measure_members
+from requorum.hosts.procedures.preview import list_variables
 from requorum.hosts.procedures.registry import Procedures, accept_changed_hosts, check_backups
 from requorum.hosts.procedures.settings import AlignSettings
 from requorum.hosts.recovery import locks
@@ -40,13 +41,13 @@ from requorum.hosts.survey.errors import Attempt, IdleHostError, ReprovisionedEr
 from requorum.hosts.survey.questions import collect_questions, may_be_reprovisioned
 from requorum.hosts.survey.retired import as_retired
 from requorum.inventory.amend import advise_hosts_block, advise_retirement
-from requorum.run.diagnosis import SETTLE_SECONDS
+from requorum.run.diagnosis import SETTLE_SECONDS, Exercise
 from requorum.run.earlier_runs import outline_earlier_runs, read_earlier_flags
 from requorum.run.open_recoveries import link_earlier_runs
 from requorum.run.performance.assessment import add_performance
 from requorum.run.performance.findings import Performance, Relief
 from requorum.run.performance.procedure import describe_defragmentation
-from requorum.run.site_history import MissingRuns, history_of, list_pending, recall_history
+from requorum.run.site_history import MissingRuns, UnavailableSteps, history_of, list_pending, recall_history
 from requorum.run.unknown import UnreachableHost
 from requorum.run.verdict import Verdict
 
@@ -181,7 +182,7 @@ def _can_go_ahead(run: Run) -> bool:
     is_resumed = any(facts.marker for facts in run.reached.values())
     if run.mode != "recovery" or run.is_restoring:
         return False
-    if is_resumed or run.inventory.steps:
+    if is_resumed or run.inventory.steps or run.request.drill:
         return False
     return all(name in run.survey and run.inventory.consent.is_lost(name) for name in run.unanswered)
 
@@ -385,6 +386,9 @@ def record_survey(run: Run) -> None:
         if list_pending(run) and run.is_idle and run.mode != "checks":  # No marker is left of that recovery.
             run.recovery = history.recoveries[-1]
             continued = {run.recovery: ""}
+    elif continued:  # An earlier run may have had the steps of a typed `runbook/`.
+        pending = recall_history(run, continued, is_maintenance=False).pending
+        run.local_state.put(UnavailableSteps(pending.get(run.mode if run.mode == "abort" else "recovery", ())))
     outlines = outline_earlier_runs(run.folder, continued)
     run.local_state.put(MissingRuns(outline.run for outline in outlines if outline.availability == "missing"))
     if outlines:
@@ -425,7 +429,9 @@ def record_verdict(run: Run) -> None:
         replace(
             run.make_verdict_record(checkpoint, has_alarm=is_alarm_raised),
             verdict=diagnosis.reported_verdict.value,
-            is_force_chosen=diagnosis.is_force_chosen,
+            is_force_chosen=diagnosis.is_force_chosen or (run.is_drill and diagnosis.has_plan(Exercise)),
+            exercise="drill" if run.is_drill else diagnosis.plan(Exercise).name,
+            variables=tuple(list_variables(run)) if diagnosis.plan(Exercise).name == "preview" else (),
             survivor="" if diagnosis.restore else diagnosis.survivor,
             inventory_decisions=run.inventory.written.decisions.flags,
             leader_lost_at=leader_lost_at(run.reached.values()),

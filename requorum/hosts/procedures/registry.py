@@ -17,10 +17,12 @@ from requorum.hosts.procedures.base import Procedure
 from requorum.hosts.procedures.bump.rules import add_forced_bump
 from requorum.hosts.procedures.certificates.fixture import Authority as Authority
 from requorum.hosts.procedures.certificates.procedure import CertificateRepair
+from requorum.hosts.procedures.drill.procedure import Drill
 from requorum.hosts.procedures.histories import HistoryRepair
 from requorum.hosts.procedures.manual_force import ManualForceRepair
 from requorum.hosts.procedures.members.procedure import ChangeMembers
 from requorum.hosts.procedures.outline import find_needless_records
+from requorum.hosts.procedures.preview import Preview
 from requorum.hosts.procedures.quota.facts import measure_usage as measure_usage
 from requorum.hosts.procedures.quota.procedure import FreeSpace, RaiseQuota
 from requorum.hosts.procedures.recovery import RecoveryProcedure
@@ -67,7 +69,7 @@ class Procedures:
 
     def __init__(self, run: Run) -> None:
         self.repairs = [kind(run) for kind in REPAIRS]
-        restore, recovery = SalvageProcedure(run), RecoveryProcedure(run)
+        restore, recovery = SalvageProcedure(run), _choose_recovery(run)
         main = restore if restore.applies() else recovery
         named: Procedure = next((repair for repair in self.repairs if repair.is_alone), main)
         abort = AbortProcedure(run, named)
@@ -91,6 +93,12 @@ class Procedures:
         if run.request.undelete is not None:
             undelete = Undelete(run)
             self.repairs, self.all, self.active, self.leading = [], (undelete,), (undelete,), undelete
+
+
+def _choose_recovery(run: Run) -> RecoveryProcedure:
+    if run.request.assume_lost:
+        return Preview(run)
+    return Drill(run) if run.is_drill else RecoveryProcedure(run)
 
 
 def check_backups(run: Run) -> list[Problem]:

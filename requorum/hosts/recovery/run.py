@@ -159,6 +159,7 @@ class Run(BaseRun):
         """Return a view of this run that has adopted a diagnosis."""
         view = self._view()
         view.adopt(diagnosis)
+        view.assumed = self.assumed and diagnosis  # Otherwise the assumed outage would hide it.
         return view
 
     def with_request(self, request: Request) -> Run:
@@ -251,6 +252,14 @@ class Run(BaseRun):
         return is_resumed or is_salvage or bool(self.request.restore or self.request.to_revision)
 
     @property
+    def is_drill(self) -> bool:
+        """This run begins or continues a drill. Without the flag, one that has stopped no majority is only undone."""
+        markers = [marker for marker in self.own_markers if marker.drill]
+        is_serving = any(facts.api.is_healthy for facts in self.reached.values())
+        is_forced = any(facts.forced_by and facts.forced_by.drill for facts in self.reached.values())
+        return self.request.drill or (bool(markers) and (is_forced or not is_serving))
+
+    @property
     def auth_enabled(self) -> bool:
         """The survivor was found to have v3 authentication enabled."""
         return self.diagnosis is not None and self.diagnosis.plan(Login).auth_enabled
@@ -270,6 +279,7 @@ class Run(BaseRun):
             marker,
             unseen=self._unreachable_since_force,
             decided=decided,
+            drill=self.is_drill,
             uninspected=self.hosts(uninspected_hosts),
             damage=max((earlier.damage for earlier in self.own_markers), default=""),
         )

@@ -243,6 +243,8 @@ class PlanWriter:
     def _obstacle(self, *, has_passed: bool) -> str:
         if self._run.request.run_step:
             return "a trial needs no approval."
+        if self._run.assumed:
+            return "the outage is only assumed."
         if not has_passed:
             return "only a plan that ran to its end can be approved."
         if part := options.selection_of(self._config):

@@ -88,6 +88,8 @@ def describe_precautions(run: BaseRun, causes: Causes) -> list[str]:
 
 def _follow_success(run: BaseRun, ended: Ended) -> NextStep:
     terms = cluster_of(run).procedures.leading.terms
+    if run.request.assume_lost:
+        return NextStep("Read the procedure in the report. If the cluster fails, start with:", invocation.plain("plan"))
     if run.mode == "preconditions" and run.acts:
         return NextStep("To see the plan and confirm it, run:", invocation.command("recovery"))
     if run.checks_readiness or (run.mode == "preconditions" and not ended.by_hand):
@@ -153,6 +155,8 @@ def _has_own_option(advice: str) -> bool:
 
 def _list_advice(run: BaseRun, stop: Stop, causes: Causes) -> list[str]:
     """Return the remedies of the first cause, followed by the advice that belongs to no problem."""
+    if stop.reason and (run.request.drill or run.request.assume_lost):
+        return [stop.advice]  # The remedies are for a real outage, and would carry the exercise's flag.
     refusal = cluster_of(run).procedures.leading.refusal
     problems = [*blocking_problems(run), *(problem for failure in stop.failures for problem in failure.problems)]
     # Other advice may repeat a remedy, with the host before it. Such texts are recognized by their end, and left out.

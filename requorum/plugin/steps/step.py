@@ -462,7 +462,7 @@ class precondition(_Phase):  # noqa: N801 (used like a function)
 
     def _reason_to_defer(self, error: BaseException | None, context: StepContext) -> str:
         # A variable is unset if an earlier precondition was deferred before it could assign it.
-        is_unset = isinstance(error, UnboundLocalError) and bool(context.deferred) and context.run.checks_readiness
+        is_unset = isinstance(error, UnboundLocalError) and bool(context.deferred) and bool(context.run.assumed)
         cannot_be_evaluated = is_unset or isinstance(error, DeferredError)
         is_unmet = isinstance(error, _EXPECTED_ERRORS) and not context.run.changes
         if self.after is not None and (is_unmet or cannot_be_evaluated):
@@ -496,7 +496,8 @@ class action(_Phase):  # noqa: N801 (used like a function)
         if context.is_read_only:
             raise SiteError("A check must change nothing. An action needs @step, in runbook/.")
         context.is_partial = not context.run.changes
-        if context.run.mode in ("preconditions", "checks"):
+        # A change of an assumed outage cannot be simulated, because it depends on facts that only a real one has.
+        if context.run.mode in ("preconditions", "checks") or (context.run.assumed and not context.is_site):
             raise StepSkippedError(self.text)
         self._begin()
         if context.is_site:

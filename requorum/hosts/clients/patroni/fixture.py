@@ -74,6 +74,8 @@ def _find_outdated(run: Run) -> tuple[tuple[PatroniCluster, ...], list[Problem]]
 def _may_serve_old_keys(run: Run) -> bool:
     """Return whether the run will start etcd on data that may lack writes, and that clients are not already using."""
     diagnosis = run.current_diagnosis
+    if run.is_drill and diagnosis.is_lossless:
+        return False  # Its bump is no sign of lost writes.
     reached = list(run.reached.values())
     is_lossless = diagnosis.bump is None or diagnosis.bump.reason is Reason.NOTHING_LOST
     if is_lossless or diagnosis.rollback:

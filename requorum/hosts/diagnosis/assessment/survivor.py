@@ -446,7 +446,5 @@ def describe_uncommitted(survivor: Candidate) -> tuple[str, ...]:
         note = f"The uncommitted WAL entries of {survivor.name} {fate}: {survivor.tail.description}."
         notes.append(Routine(note) if survivor.keep_tail else note)
     if survivor.keep_tail and survivor.last_kept > survivor.commit:
-        notes.append(
-            Routine("Writes that timed out for their clients, or that the lost majority overwrote, may appear.")
-        )
+        notes.append(Routine("Writes that timed out for their clients, or that a later leader overwrote, may appear."))
     return tuple(notes)

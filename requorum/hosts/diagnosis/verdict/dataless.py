@@ -14,12 +14,16 @@ from requorum.hosts.diagnosis.unreachable import Survey, reached_hosts
 from requorum.hosts.diagnosis.verdict.result import HostDiagnosis
 from requorum.hosts.facts.host import HostFacts
 from requorum.remote import lock
+from requorum.run.diagnosis import Exercise
 
 
 def is_dataless(diagnosis: HostDiagnosis, facts: HostFacts) -> bool:
     """Return whether the run takes this host out of the cluster, and there is no write to back up on it."""
     if facts.name not in diagnosis.others or diagnosis.restore:
         return False
+    exercise = diagnosis.plan(Exercise)
+    if exercise.name == "preview" and facts.name in exercise.hosts:
+        return True  # That is what it assumes.
     if facts.name in (*diagnosis.other_cluster, *diagnosis.stale_members, *diagnosis.rejoined):
         return False  # It has run in a cluster since it lost its data.
     if facts.db_only_revision or facts.machine.data_hidden:

@@ -60,9 +60,21 @@ def _diagnose_without_quorum(hosts: Hosts) -> HostDiagnosis:
     outage = classify_outage(hosts)
     if moves.prevents_restart(outage):
         return replace(_diagnose_force(outage), settling=moves.may_elect(outage))
-    if len(outage.intact) >= outage.quorum:
+    if len(outage.intact) >= outage.quorum and not _is_stopped_by_drill(outage):
         return _diagnose_restart(outage)
     return _diagnose_force(outage)
+
+
+def _is_stopped_by_drill(outage: Outage) -> bool:
+    """Return whether a drill has fenced so many of its original members that the others have no quorum."""
+    voter_ids = {voter.member.id for voter in outage.voters}
+    stopped = 0
+    for facts in outage.hosts.current:
+        marker = facts.marker
+        if marker is None or not marker.drill or marker.member_ids != voter_ids:
+            return False  # No drill has marked this host, or the forced start has already changed the members.
+        stopped += facts.fenced
+    return len(voter_ids) - stopped < outage.quorum
 
 
 def _diagnose_restart(outage: Outage) -> HostDiagnosis:
@@ -194,6 +206,8 @@ def _describe_reason_to_force(outage: Outage) -> str:
         return f"The forced start of {outage.newest.name} elected no leader, so it has to be repeated."
     if moves.prevents_restart(outage):
         return moves.describe_need_to_force(outage)
+    if _is_stopped_by_drill(outage):
+        return Routine("A drill has stopped a majority of the members.")
     intact = len(outage.intact)
     if intact >= outage.quorum:
         return Routine("The operator has selected a survivor, from which a new cluster is to be forced.")

@@ -113,6 +113,8 @@ def _needs_new_wal(survivor: HostFacts, *, keep_tail: bool) -> bool:
 def _is_lossless(run: Run, survivor: HostFacts, *, is_new_force: bool) -> bool:
     """Return whether the forced start keeps every revision that a client may have seen."""
     diagnosis = run.current_diagnosis
+    if run.is_drill and is_new_force:
+        return False  # A drill loses nothing, but shows which clients a real recovery's bump affects.
     if not is_new_force or diagnosis.possible_loss.is_forced_again:
         # The forced start has removed the evidence, so the answer of the run that began it stands.
         return survivor.marker is not None and survivor.marker.lossless
