@@ -13,7 +13,7 @@ from requorum.internal import Authority, preflight
     needs_login=False,
     by_hand="""
         etcdctl --endpoints="$ALL" endpoint status --write-out=table || true
-        # No member may be the leader. The survivor is the one with the highest Raft term, and then the highest index.
+        # Force a new cluster only if there is no leader. Its survivor has the highest Raft term, then the highest index.
     """,
 )
 def test_verdict(cluster: Cluster, authority: Authority) -> None:

@@ -52,7 +52,7 @@ def test_write_marker(host: Host, cluster: Cluster) -> None:
     when=ACTS,
     parallel=True,
     needs_login=False,
-    by_hand='mkdir -p "$BACKUP" && cp -a /etc/etcd "$BACKUP/config"',
+    by_hand='mkdir -p "$BACKUP" && cp -a "$CONF" "$BACKUP/"  # Copy the certificates too.',
 )
 def test_back_up_configuration(host: Host, cluster: Cluster) -> None:
     """Each member has its own settings and certificates. Copy all of them, and fetch the copy to the control node."""

@@ -59,8 +59,8 @@ def test_fence(host: Host, cluster: Cluster) -> None:
     on=Role.EDITABLE_SURVIVOR,
     when=LOST,
     by_hand="""
-        sed -i "s|^ETCD_INITIAL_CLUSTER=.*|ETCD_INITIAL_CLUSTER=$NAME=$PEER_URL|" /etc/etcd/etcd.conf
-        sed -i "s|^ETCD_INITIAL_CLUSTER_STATE=.*|ETCD_INITIAL_CLUSTER_STATE=existing|" /etc/etcd/etcd.conf
+        sed -i "s|^ETCD_INITIAL_CLUSTER=.*|ETCD_INITIAL_CLUSTER=$NAME=$PEER_URL|" "$CONF"
+        sed -i "s|^ETCD_INITIAL_CLUSTER_STATE=.*|ETCD_INITIAL_CLUSTER_STATE=existing|" "$CONF"
     """,
 )
 def test_list_only_survivor(host: Host) -> None:

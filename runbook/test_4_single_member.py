@@ -176,7 +176,7 @@ def test_force_and_bump_copy(host: Host, cluster: Cluster) -> None:
     by_hand="""
         if [ -d "$DATA_DIR/copy/member" ]; then \\
           mv "$DATA_DIR/member" "$BACKUP/" && mv "$DATA_DIR/copy/member" "$DATA_DIR/" && rmdir "$DATA_DIR/copy"; \\
-        else echo ETCD_FORCE_NEW_CLUSTER=true >> /etc/etcd/etcd.conf; fi && systemctl start etcd
+        else echo ETCD_FORCE_NEW_CLUSTER=true >> "$CONF"; fi && systemctl start etcd
     """,
 )
 @reads(forced_start.find_unfenced, forced_start.check_survivor_data)
@@ -258,7 +258,7 @@ def test_remove_learners(host: Host) -> None:
     on=Role.SURVIVOR,
     when=FROM_SURVIVOR,
     by_hand="""
-        sed -i /^ETCD_FORCE_NEW_CLUSTER=/d /etc/etcd/etcd.conf
+        sed -i /^ETCD_FORCE_NEW_CLUSTER=/d "$CONF"
         etcdctl --endpoints="$SURVIVOR" endpoint health
     """,
 )
@@ -331,7 +331,7 @@ def test_compare_with_backup(host: Host, cluster: Cluster, v2: V2Store) -> None:
     on=Role.SURVIVOR,
     when=FROM_SURVIVOR,
     by_hand="""
-        id=$(etcdctl --endpoints="$SURVIVOR" member list | cut -d, -f1)
+        id=$(etcdctl --endpoints="$SURVIVOR" member list | grep -F ", $NAME, " | cut -d, -f1)
         etcdctl --endpoints="$SURVIVOR" member update "$id" --peer-urls="$PEER_URL"
     """,
 )

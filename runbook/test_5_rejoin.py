@@ -61,7 +61,7 @@ def test_inspect_survivor(host: Host, cluster: Cluster) -> None:
     on=backups.late_joiners,
     when=LOST,
     parallel=True,
-    by_hand='mkdir -p "$BACKUP" && cp -a /etc/etcd "$BACKUP/config"',
+    by_hand='mkdir -p "$BACKUP" && cp -a "$CONF" "$BACKUP/"  # Copy the certificates too.',
 )
 def test_back_up_joiner(host: Host, cluster: Cluster) -> None:
     """As steps 13 and 21, for a host without data. Only its join needs this, so the cluster accepts writes first."""
@@ -106,7 +106,7 @@ def test_move_data_aside(host: Host, cluster: Cluster) -> None:
     when=ACTS,
     by_hand="""
         etcdctl --endpoints="$SURVIVOR" member add "$NAME" --learner --peer-urls="$PEER_URL" \\
-          | grep ^ETCD_INITIAL_CLUSTER >> /etc/etcd/etcd.conf  # Repeat this if etcd refuses it.
+          | grep ^ETCD_INITIAL_CLUSTER >> "$CONF"  # Repeat this if etcd refuses it.
         systemctl enable etcd && systemctl start etcd && etcdctl --endpoints="$SURVIVOR" member promote \\
           "$(etcdctl --endpoints="$SURVIVOR" member list | grep -F "$PEER_URL," | cut -d, -f1)"  # Repeat this too.
     """,

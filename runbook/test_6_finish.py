@@ -27,7 +27,7 @@ from requorum.internal import V2Store, backups, host_state, inspections, joins, 
     on=Role.EDITABLE_MEMBERS,
     when=FROM_SURVIVOR,
     parallel=True,
-    by_hand='sed -i "s|^ETCD_INITIAL_CLUSTER=.*|ETCD_INITIAL_CLUSTER=$MEMBERS|" /etc/etcd/etcd.conf',
+    by_hand='sed -i "s|^ETCD_INITIAL_CLUSTER=.*|ETCD_INITIAL_CLUSTER=$MEMBERS|" "$CONF"',
 )
 def test_list_all_members(host: Host, cluster: Cluster) -> None:
     """Give every member the complete member list in its initial-cluster setting."""

@@ -45,7 +45,14 @@ def failed_hosts(roles: Roles) -> set[str]:
     return hosts - {member.host for member in roles.diagnosis.replaced}
 
 
-@step(14, "Compare the healthy members", on=Role.CONTROL_NODE, when=ANSWERS, read_only=True)
+@step(
+    14,
+    "Compare the healthy members",
+    on=Role.CONTROL_NODE,
+    when=ANSWERS,
+    read_only=True,
+    by_hand='etcdctl --endpoints="$ALL" endpoint hashkv || true  # While nobody writes, the hashes must be equal.',
+)
 def test_same_data(cluster: Cluster) -> None:
     """Quorum does not imply equal data: an emptied member may have rejoined under its old ID (etcd issue 10254)."""
     with precondition(
@@ -60,7 +67,13 @@ def test_same_data(cluster: Cluster) -> None:
             wait_for(cluster.differing_members, [], timeout=15)
 
 
-@step(25, "Save a snapshot", on=Role.HEALTHY_SURVIVOR, when=QUORUM)
+@step(
+    25,
+    "Save a snapshot",
+    on=Role.HEALTHY_SURVIVOR,
+    when=QUORUM,
+    by_hand='mkdir -p "$BACKUP" && etcdctl --endpoints="$SURVIVOR" snapshot save "$BACKUP/before.db"',
+)
 def test_save_snapshot(host: Host, cluster: Cluster) -> None:
     """The cluster has quorum, so etcd can write the backup itself."""
     with action("save a snapshot and have it fetched") as executor:
@@ -70,7 +83,14 @@ def test_save_snapshot(host: Host, cluster: Cluster) -> None:
         record_snapshot(host.etcd, cluster, "before", revision)
 
 
-@step(29, "Back up the failed member's data", on=failed_hosts, when=QUORUM, parallel=True)
+@step(
+    29,
+    "Back up the failed member's data",
+    on=failed_hosts,
+    when=QUORUM,
+    parallel=True,
+    by_hand='mkdir -p "$BACKUP" && { [ ! -e "$DATA_DIR" ] || cp -a "$DATA_DIR" "$BACKUP/data"; }',
+)
 def test_back_up_old_data(host: Host, cluster: Cluster) -> None:
     """Copy what is left on a host that will join as a new member. Step 50 also keeps the original."""
     backup, surveyed = cluster.backup.data(host.facts), cluster.surveyed_revision(host.etcd)
@@ -87,7 +107,14 @@ def test_back_up_old_data(host: Host, cluster: Cluster) -> None:
             record_backup(backup, None, f"revision {copied}")
 
 
-@step(31, "Remove the failed members", on=serving_survivor, when=QUORUM, stage="3 remove members")
+@step(
+    31,
+    "Remove the failed members",
+    on=serving_survivor,
+    when=QUORUM,
+    stage="3 remove members",
+    by_hand='etcdctl --endpoints="$SURVIVOR" member list  # Remove each failed member with `member remove ID`.',
+)
 def test_remove_failed(host: Host, cluster: Cluster) -> None:
     """With quorum, members are removed by ID. Without it, the forced start removes them."""
     removals = cluster.diagnosis.removals

@@ -49,6 +49,7 @@ MEANINGS = {
     JOIN: Meaning("join", "serving", "joining", changes_members=True),
     "test_remove_failed": Meaning("remove members", changes_members=True),
     "test_remove_while_voting": Meaning("remove members", changes_members=True),
+    "test_retire_member": Meaning("retire", "fenced", changes_members=True),
     "test_start_members": Meaning("start", "serving", on_all=True),
     "test_start_before_restarts": Meaning("start", "started", on_all=True),
     "test_start_full_member": Meaning("start", "serving"),

@@ -141,7 +141,7 @@ def _duration(report: Report, recovery: Recovery) -> Fact:
 
 
 def _members(report: Report) -> Iterator[Fact]:
-    if report.ended and report.ended.healthy:
+    if report.ended and report.ended.healthy and report.exercise != "preview":  # A preview only assumes its loss.
         healthy, missing = report.ended.healthy, report.ended.missing
         detail = "\n".join(("Missing or unhealthy:", *missing)) if missing else ""
         yield Fact("Healthy members", f"{len(healthy)} of {len(healthy) + len(missing)}", detail)

@@ -56,13 +56,14 @@ MEMBER_CHANGE_NAME = "members"
 """The name under which markers and journals record a planned change of the members."""
 TRIAL = Terms("trial", "TRIED", confirmed="trial")
 
-BY_HAND = "By hand, if etcd is a systemd service with its settings in /etc/etcd/etcd.conf and no separate WAL directory"
+BY_HAND = "By hand, if etcd is a systemd service with its settings in an environment file and no separate WAL directory"
 """Introduces a step's commands. They are no record of the run, and fit no other deployment."""
 _VARIABLES = {
     "NAME": "this member's name",
     "PEER_URL": "this member's peer URL",
     "CLIENT_URL": "this member's client URL",
     "DATA_DIR": "etcd's data directory",
+    "CONF": "the file with etcd's settings",
     "BACKUP": "a directory for this recovery's backups",
     "SURVIVOR": "the survivor's client URL",
     "ALL": "the client URLs of all members, with commas between them",

@@ -11,6 +11,8 @@ from requorum.common.text import plural
 from requorum.etcd.storage.membership import quorum_of
 from requorum.hosts.diagnosis.verdict.members import may_join
 from requorum.hosts.diagnosis.verdict.result import HostDiagnosis
+from requorum.hosts.facts.host import HostFacts
+from requorum.hosts.launchers.facts.runtime import SERVICE
 from requorum.hosts.procedures.recovery import RecoveryProcedure
 from requorum.hosts.recovery.run import Run
 from requorum.inventory import Inventory
@@ -72,4 +74,17 @@ def list_variables(run: Run) -> Iterator[tuple[str, str]]:
         own = assign(
             NAME=conf.name, PEER_URL=",".join(conf.peer_urls), CLIENT_URL=conf.client_urls[0], DATA_DIR=conf.data_dir
         )
-        yield facts.name, own + assign(**shared).rstrip()
+        file = _find_environment_file(facts)
+        yield facts.name, own + (assign(CONF=file) if file else "") + assign(**shared).rstrip()
+
+
+def _find_environment_file(facts: HostFacts) -> str:
+    """Return the file that the commands by hand edit; empty if those commands do not fit this host."""
+    conf = facts.conf
+    setting = conf.settings.get("initial-cluster")
+    if setting is None or facts.unit.runtime.unit != SERVICE or conf.wal_dir != f"{conf.data_dir}/member/wal":
+        return ""
+    has_plain_line = any(
+        line.startswith("ETCD_INITIAL_CLUSTER=") for line in conf.texts.get(setting.path, "").splitlines()
+    )
+    return setting.path if has_plain_line else ""

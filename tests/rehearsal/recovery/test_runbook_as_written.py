@@ -62,6 +62,7 @@ def variables_of(lab, host):
         "PEER_URL": host.peer_url,
         "CLIENT_URL": host.client_url,
         "DATA_DIR": lab.record.spec.data_dir_of(host),
+        "CONF": "/etc/etcd/etcd.conf",
         "BACKUP": "/backup/by-hand",
         "SURVIVOR": lab.hosts[0].client_url,
         "ALL": ",".join(member.client_url for member in lab.hosts),

@@ -40,6 +40,7 @@ def inventory_of(lab: Lab, names: Sequence[str], to: Path) -> Path:
 
 def assert_planned(done: Done) -> None:
     assert_outcome(done, exit=0, outcome="recovered", verdict="unfinished")
+    assert done.summary["point_of_no_return"], "The member list has changed."
     account = json.dumps(done.summary["account"])
     assert not re.findall(r".*(?:fail|damage|\blost\b|\bloss\b|\bgone\b).*", f"{done.output}\n{account}", re.IGNORECASE)
 

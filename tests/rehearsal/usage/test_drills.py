@@ -22,9 +22,9 @@ SITE_STEP = """
 from requorum.api import action, step
 
 @step("Tell the shop", after="verify_member")
-def test_tell():
+def test_tell(cluster):
     with action("write a file"):
-        open({file!r}, "a").write("told")
+        open({file!r}, "a").write("told" * cluster.is_drill)
 """
 
 
@@ -51,6 +51,7 @@ def test_a_preview_only_reads_and_a_drill_keeps_every_write(past3: Lab, tmp_path
     page = preview.report.read_text(encoding="utf-8")
     assert page.index("--force-new-cluster") < page.index("member add") < page.rindex("Tell the shop")
     assert "Force and bump a copy of the data" in page
+    assert "is set up differently" not in page
     assert "those of the control node on etcd-2.example.com." in page
     assert not (preview.report.parent / "plan.json").exists()
     assert run(past3, "--drill", is_watched=False).exit == 4

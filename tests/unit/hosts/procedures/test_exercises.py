@@ -7,10 +7,11 @@ import pytest
 from requorum.hosts.diagnosis.marker import member_lines
 from requorum.hosts.operations.marker import marker_for
 from requorum.hosts.plugin.exercises import assume_outage
+from requorum.hosts.procedures.preview import list_variables
 from requorum.plugin.output.confirm import NotConfirmedError
 from requorum.run.diagnosis import Exercise
 from requorum.run.verdict import Verdict
-from tests.unit.builders import emptied, healthy, leaderless, members, name, names, recovery_marker, stopped
+from tests.unit.builders import conf, emptied, healthy, leaderless, members, name, names, recovery_marker, stopped
 from tests.unit.hosts.procedures.quota.full_members import HEALTHY
 from tests.unit.hosts.procedures.quota.full_members import examine as examine
 
@@ -78,3 +79,10 @@ def test_only_a_drill_forces_a_cluster_whose_majority_could_be_started(examine, 
         marker = replace(recovery_marker(), survivor=name(0), members=member_lines(healthy(0)), drill=True)
         hosts = [replace(facts, marker=marker_for(healthy(n), marker)) for n, facts in enumerate(hosts)]
     assert examine(*hosts).current_diagnosis.verdict is verdict
+
+
+def test_the_commands_by_hand_get_the_file_of_each_host_that_they_fit(examine):
+    own_wal = replace(healthy(2), conf=conf(2, ETCD_WAL_DIR="/wal"))
+    run = examine(healthy(0), healthy(1), own_wal)
+    exercise(run, assume_lost=names(0, 1))
+    assert ["\nCONF=/etc/etcd/etcd.conf\n" in line for _, line in list_variables(run)] == [True, True, False]
