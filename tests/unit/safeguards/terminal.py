@@ -143,6 +143,7 @@ def _configure(words: list[str]) -> SimpleNamespace:
     parser.set_defaults(assertmode="rewrite", collectonly=False)
     given, _ = parser.parse_known_args(words)
     return SimpleNamespace(
+        stash=pytest.Stash(),
         args=words[:1],
         option=given,
         getoption=lambda flag: getattr(given, OPTIONS[flag.removeprefix("--")].attribute),

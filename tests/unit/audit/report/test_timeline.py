@@ -13,6 +13,7 @@ from requorum.audit.report.model import Report
 from requorum.audit.report.outline import MEANINGS
 from requorum.audit.report.recovery import recovery_of
 from requorum.audit.report.timeline import Timeline, timeline_of
+from requorum.hosts.plugin import exercises
 from requorum.hosts.survey.describe import member_state
 from requorum.run import earlier_runs
 from tests.unit.audit.recoveries import (
@@ -42,7 +43,8 @@ def states(report: Report) -> list[list[str]]:
 
 def test_every_step_with_a_meaning_is_in_the_runbook() -> None:
     source = "".join(path.read_text() for path in (Path(__file__).parents[4] / "runbook").rglob("*.py"))
-    assert set(MEANINGS) <= set(re.findall(r"^def (test_\w+)", source, re.MULTILINE))
+    of_a_drill = re.findall(r'_apply\(run, "(\w+)"', Path(exercises.__file__).read_text())
+    assert set(MEANINGS) <= {*re.findall(r"^def (test_\w+)", source, re.MULTILINE), *of_a_drill}
 
 
 def test_each_of_five_members_has_a_lane(tmp_path: Path) -> None:
