@@ -33,6 +33,7 @@ def show(name: str, command: str) -> str:
     # The lines break in the same places only if the paths in them always have the same length.
     with tempfile.TemporaryDirectory(dir="/tmp") as directory:
         screen = run_command(name, command.split(), Path(directory)).replace(directory, "/home/ops/outage")
+    screen = screen.replace(f"pytest {ROOT}/", "pytest ")  # This is the form for somebody who works in the checkout.
     for pattern, constant in VOLATILE.items():
         screen = re.sub(pattern, constant, screen)
     return screen
