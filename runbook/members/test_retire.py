@@ -18,7 +18,7 @@ from requorum.internal import Roles, host_state, role, wait_until_writable
 
 @role
 def retiring(roles: Roles) -> set[str]:
-    """Select the hosts that `--retire` names."""
+    """Select the hosts that are retired."""
     return set(roles.diagnosis.retiring)
 
 

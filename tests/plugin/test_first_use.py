@@ -26,7 +26,7 @@ def test_all_steps_are_listed_in_order_without_an_inventory() -> None:
     files = [line.partition("::")[0] for line in result.stdout.splitlines() if "::" in line]
     sources = [path.read_text(encoding="utf-8") for path in PROJECT.glob("runbook/**/test_*.py")]
     assert len(files) == sum(source.count("\ndef test_") for source in sources)
-    in_order = ["test_1_survey", "test_restore", "test_6_finish", "statefulset/test_1_prepare"]
+    in_order = ["test_1_survey", "data/test_restore", "test_6_finish", "statefulset/test_1_prepare"]
     positions = [files.index(f"runbook/{name}.py") for name in in_order]
     assert positions == sorted(positions)
 
