@@ -9,6 +9,7 @@ import pytest
 
 from requorum.audit.journal.records import PhaseEnded
 from requorum.audit.report.render import read_report
+from requorum.common.times import between
 from requorum.hosts.recovery.run import GROUP_CONNECT_SECONDS
 from tests.plugin.sites import Sites
 from tests.plugin.small_project import ORDER, Project
@@ -152,7 +153,8 @@ def test_hosts_that_never_answer_cost_one_short_timeout(project: Project, tmp_pa
     assert project.applied == ORDER
     steps = [step for step in read_report(sites.run_directory).steps if step.host in hosts]
     assert [step.outcome for step in steps] == ["failed"] * 3
-    assert sum(step.seconds or 0 for step in steps) < 2 * GROUP_CONNECT_SECONDS
+    waited = between(min(step.began for step in steps), max(step.ended for step in steps))
+    assert waited < 2 * GROUP_CONNECT_SECONDS
 
 
 def test_an_unknown_group_is_refused(sites: Sites) -> None:
