@@ -120,7 +120,8 @@ def test_the_example_removes_its_silence_after_ctrl_c(project: Project, services
     project.run(at_30_a="cut before").assert_output(2)
     assert list(services.silences.values()) == ["expired"]
     [post] = services.posts
-    assert post.startswith("etcd: interrupted. The run was interrupted. Data loss: ")
+    assert post.startswith("etcd: interrupted. Data loss: ")
+    assert post.endswith(" The run was interrupted.")
 
 
 def test_trials_of_the_example_share_their_memory(project: Project, services: Services) -> None:
