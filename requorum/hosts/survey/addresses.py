@@ -27,7 +27,9 @@ def locate_member(remote: Remote, facts: HostFacts, reached: Collection[HostFact
     if names := names_to_resolve(facts, address):
         resolved = parse_resolved(remote.run(harmless(resolve_command(names)), seconds=30).stdout)
     located = with_move(facts, address, resolved, stalled=is_stalled(reached))
-    if (move := located.move) and facts.processes and not (move.old or move.is_reachable):
+    move = located.move
+    is_unconfirmed = move is not None and not (move.old or move.is_reachable)
+    if move and is_unconfirmed and facts.processes:
         # An etcd that still answers as it is listed was not restarted with these settings, and may be in a quorum.
         own = [url for url in move.listed if url.startswith("http") and host_of(url) not in THIS_MACHINE]
         if own and remote.run(harmless(answering_command(own)), seconds=30).stdout.strip():

@@ -161,7 +161,7 @@ class Surveyor:
         return survey | self._after_settling(survey)
 
     def _with_moves(self, reached: Mapping[str, HostFacts]) -> dict[str, HostFacts]:
-        """Find the members whose address has changed. That can be told only on a host whose addresses are known."""
+        """Find the members whose address has changed. This skips any host whose addresses are unknown."""
         names = [name for name, facts in reached.items() if facts.machine.addresses]
         return self._readers.each(
             names, "facts", lambda name: locate_member(self.remotes[name], reached[name], reached.values())

@@ -44,7 +44,7 @@ class LastSteps(InnerSession):
 
 
 def describe_outcome(run: BaseRun, ended: Ended, find_members: Callable[[], tuple[str, ...] | None]) -> Outcome:
-    """Return what the last steps are told of a run that would end with this record."""
+    """Return the `outcome` fixture's value for a run that would end with this record."""
     cause = (lines(*ended.causes) or ended.answer) if ended.exit else ""
     if ended.result == "interrupted" and not ended.causes:
         cause = "The run was interrupted."

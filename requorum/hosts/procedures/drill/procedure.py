@@ -41,9 +41,7 @@ def find_obstacle(run: Run) -> str:
     if set(members) != set(inventory.host_names):
         return "A drill needs every host of the inventory as a member, because it would let the others join."
     if diagnosis.never_written:
-        return (
-            "A drill needs at least one key. Members without any cannot be told from those that have lost their data."
-        )
+        return "A drill needs at least one key. Without one, the members would look as if they had lost their data."
     if not inventory.etcd.keep_tail:
         return "With `keep_tail: false` in the inventory, a drill could lose acknowledged writes."
     if inventory.etcd.survivor:

@@ -39,7 +39,10 @@ class ChangeMembers(Repair):
             return super().diagnose(diagnosis)
         retiring = self._retiring
         begun = self._pending()
-        if not self.may_begin or not (retiring or begun or rules.is_growth(diagnosis, run.reached)):
+        if not self.may_begin:
+            return diagnosis
+        changes_members = retiring or begun or rules.is_growth(diagnosis, run.reached)
+        if not changes_members:
             return diagnosis
         other_work = rules.find_other_work(diagnosis, retiring, run.reached)
         if run.own_markers and not begun:
