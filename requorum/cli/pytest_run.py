@@ -90,14 +90,9 @@ def add_arguments(parser: Parser, name: str) -> None:
         parser.add_argument("--keep", metavar="N", type=count_of("checks"), help=text)
     add(options.pop("reports"))
     add(options.pop("reason"))
-    parser.add_argument("--alluredir", metavar="DIR", help="also write the Allure results to this directory")
-    parser.add_argument(
-        "-n",
-        dest="numprocesses",
-        metavar="N",
-        type=_workers,
-        help="use N processes, not threads (0: one host at a time)",
-    )
+    # These two only pass pytest's options on, so the help leaves them to the reference.
+    parser.add_argument("--alluredir", help=argparse.SUPPRESS)
+    parser.add_argument("-n", dest="numprocesses", metavar="N", type=_workers, help=argparse.SUPPRESS)
     parser.add_argument("-v", "--verbose", action="count", default=0, help="list every step, host and change")
     json_output.add_option(parser)
     for option in options.values():
