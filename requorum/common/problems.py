@@ -5,7 +5,7 @@ that Requorum prints. That no cause was found is not evidence.
 """
 
 from collections.abc import Iterable, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from enum import Enum, auto
 
 from requorum.common.decisions import UNDECIDED, Decisions
@@ -74,6 +74,8 @@ class Problem:
     """What justifies discarding a member or its data. Without it, such `decisions` are withheld, together with their remedy."""
     is_foreseen: bool = False
     """It arises only once the decisions that other problems ask for are made."""
+    edit: tuple[tuple[str, str | None], ...] = field(default=(), compare=False)
+    """The settings that the remedy changes on this host, so that it can be tried. None removes a setting."""
 
     def __post_init__(self) -> None:
         if not may_advise(self.decisions, self.evidence):

@@ -4,7 +4,7 @@ import json
 import re
 
 _JSON_RECORD = re.compile(r'\{"level":"\w+",')
-_FIELD = re.compile(r'"(msg|error|path|dir|data-dir)":\s*"((?:[^"\\]|\\.)*)')
+_FIELD = re.compile(r'"(msg|error|path|dir|data-dir|environment-variable)":\s*"((?:[^"\\]|\\.)*)')
 """A record is not parsed as a whole, because redaction or a length limit may have cut off its end."""
 _TEXT_RECORD = re.compile(r"\d{4}-\d\d-\d\d [\d:.]+ [A-Z] \| (?:[\w/]+: )?(.+)")
 """The default format before etcd 3.5."""
@@ -20,7 +20,7 @@ def readable_log(text: str) -> str:
         if not message or message not in seen:
             lines.append(message or line)
             seen.add(message)
-    if len(lines) > 1 and lines[0] == _UNKNOWN_VARIABLE:
+    if len(lines) > 1 and lines[0].startswith(_UNKNOWN_VARIABLE):
         del lines[0]
     return "\n".join(lines)
 

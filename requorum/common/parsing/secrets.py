@@ -46,6 +46,7 @@ _PATH_CONDITION = re.compile(r"(Condition|Assert)(Path|File|Directory)[A-Za-z]+"
 _LOG_FIELDS = HARMLESS_SETTINGS | _STATUS_FIELDS | {
     "ts", "caller", "stacktrace", "target", "path", "dir", "dir-type", "member-dir", "address", "remote-addr",
     "etcd-version", "cluster-version", "cluster-id", "local-member-id", "remote-peer-id", "member-id", "variable-name",
+    "environment-variable",
 }  # fmt: skip
 """The fields of etcd's JSON log whose text is recorded."""
 

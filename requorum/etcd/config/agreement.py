@@ -112,15 +112,19 @@ class Differences:
     corrections: list[Correction] = field(default_factory=list)
 
 
-def compare_serving(members: Sequence[MemberSettings]) -> Differences:
-    """Return a problem for each setting in which a serving member differs from the value to keep."""
+def compare_serving(members: Sequence[MemberSettings], *, has_auth: bool = False) -> Differences:
+    """Return a problem for each setting in which a serving member differs from the value to keep.
+
+    Args:
+        has_auth: etcd requires a login. A certificate is one only at the members that have `client-cert-auth`.
+    """
     differences = Differences()
     serving = [member for member in members if member.is_serving]
     for name, shared in SHARED.items():
         values = _read_all(serving, name)
         refuses = shared.refuses
         if name == "client-cert-auth" and all(member.settings.get("trusted-ca-file") for member in serving):
-            refuses = False  # With a CA, etcd demands a certificate in any case.
+            refuses = has_auth  # With a CA, etcd demands a certificate in any case.
         for member in serving:
             if summary := _describe_difference(member, name, values):
                 wanted = _choose(name, values)

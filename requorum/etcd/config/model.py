@@ -8,7 +8,7 @@ import posixpath
 import re
 from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from ipaddress import ip_address
 from typing import NamedTuple, Protocol
 from urllib.parse import urlsplit
@@ -224,6 +224,15 @@ class EtcdConfig:
         if (key := tuple(settings.items())) not in self._edited:
             self._edited[key] = self.source.edit(self.texts, settings)
         return {path: text for path, text in self._edited[key].items() if self.texts.get(path) != text}
+
+    def assuming(self, edit: Mapping[str, str | None]) -> EtcdConfig:
+        """Return the settings with these values, of which None removes one. The file contents stay as they are."""
+        settings = dict(self.settings)
+        for name, value in edit.items():
+            written = settings.pop(name, Setting("", self.place, 0))
+            if value is not None:
+                settings[name] = replace(written, value=value)
+        return replace(self, settings=settings)
 
     def edited(self, settings: Mapping[str, str]) -> str:
         """Return the content of `path` with these settings changed. Raises ConfigError."""

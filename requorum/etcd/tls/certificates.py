@@ -420,7 +420,7 @@ def _explain_unreadable(host: str, conf: EtcdConfig, files: Iterable[Certificate
             remedy = "If it is a symlink, restore its target."
         else:
             summary = f"{path} ({settings}) is missing."
-            remedy = "Restore the file."
+            remedy = "Restore the file." if first.setting.endswith("ca-file") else replacement_advice()
         problems.append(Problem("certificate-unreadable", host, summary, remedy))
     return problems
 

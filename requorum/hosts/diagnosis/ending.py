@@ -6,6 +6,7 @@ from dataclasses import dataclass
 from datetime import UTC, datetime
 
 from requorum.common.wording import command, lines
+from requorum.hosts.diagnosis.drift import advise_undo
 from requorum.hosts.diagnosis.wording import read_only_advice
 from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.facts.state.ending import NO_FILES, RECENT_SECONDS, Ending
@@ -37,7 +38,7 @@ def describe_ending(facts: HostFacts) -> str:
     if end is None:
         return ""
     how = f"The last time that it ran, {_describe_end(end)}{'. It logged:' if end.errors else '.'}"
-    changed = f"This has changed since: {', '.join(end.changed)}." if end.changed else ""
+    changed = f"This has changed since that run: {', '.join(end.changed)}." if end.changed else ""
     causes = [*hints_of(facts), *causes_of(facts)]
     return lines(how, *map(command, end.errors), *(cause.summary for cause in causes), changed)
 
@@ -48,6 +49,10 @@ def remedy_for(facts: HostFacts) -> str:
     if causes := causes_of(facts):
         needs_edit = any(cause.kind in ("memory", "timeout", "open-files") for cause in causes)
         return lines(*(cause.remedy for cause in (*hints, *causes)), _advise_reload(facts) if needs_edit else "")
+    if undo := advise_undo(facts):
+        return lines(
+            undo, "If that is not the cause, this shows the service log:", command(facts.advisor.log_command(facts))
+        )
     if hints:
         task = lines(*(hint.remedy for hint in hints)).removesuffix(".")
     elif facts.ending and facts.ending.result == "timeout":

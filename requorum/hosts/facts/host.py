@@ -30,6 +30,7 @@ from requorum.hosts.facts.pki.ca import NO_CA, Ca
 from requorum.hosts.facts.pki.certificate_requests import NO_REQUESTS, CertificateRequests
 from requorum.hosts.facts.state import api as members
 from requorum.hosts.facts.state import v2_api
+from requorum.hosts.facts.state.drift import Drift
 from requorum.hosts.facts.state.ending import Ending
 from requorum.hosts.facts.state.v2_api import NOT_QUERIED, V2
 from requorum.hosts.launchers.facts import preamble, process, service
@@ -130,6 +131,10 @@ class HostFacts:
     """What its process has shown when it was asked. That is done along with the `links`."""
     ending: Ending | None = None
     """How etcd last ended. A survey reads this only for a member that does not serve."""
+    drift: Drift = field(default_factory=Drift)
+    """What has changed since its member last served. It is read only while no recovery has marked the host."""
+    unused_data: DataDir | None = None
+    """The data at the paths that etcd had before they were changed, or at its paths while it has other files open."""
     starter_report: str = field(default="", compare=False)
     """What systemd, the kubelet or the container engine says of a stopped etcd. It is read with `ending`."""
     contact: tuple[Event, ...] = field(default=(), compare=False)

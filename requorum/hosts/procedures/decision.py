@@ -25,6 +25,7 @@ Within a stage, the procedures are asked in the order of `Procedures.all`. `regi
 """
 
 from collections.abc import Sequence
+from contextlib import suppress
 from dataclasses import replace
 from functools import cache
 from typing import NamedTuple
@@ -33,14 +34,18 @@ from requorum.common.consent import LossKind
 from requorum.common.decisions import UNDECIDED, Decisions
 from requorum.common.problems import Problem
 from requorum.common.request import Request
+from requorum.common.trial import UnreadDataError, as_trial
 from requorum.common.wording import lines
 from requorum.hosts.diagnosis.client_hosts import add_client_hosts
+from requorum.hosts.diagnosis.edit_trial import try_edit
+from requorum.hosts.diagnosis.observations import list_observations
 from requorum.hosts.diagnosis.unknown_facts import check_known_for_renewal, describe_unknown_facts
 from requorum.hosts.diagnosis.verdict.data_loss import with_missing_evidence, with_outvoted_hosts
 from requorum.hosts.diagnosis.verdict.diagnose import diagnose
 from requorum.hosts.diagnosis.verdict.kept_data import list_kept_data
 from requorum.hosts.diagnosis.verdict.lost_hosts import check_lost_stay_stopped
 from requorum.hosts.diagnosis.verdict.result import HostDiagnosis
+from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.procedures import without_login
 from requorum.hosts.procedures.base import Procedure
 from requorum.hosts.procedures.joiners import leave_out_unfit
@@ -101,7 +106,9 @@ def decide(run: Run, verdict: HostDiagnosis, notes: Sequence[str] = ()) -> HostD
     diagnosis = advise(run, diagnosis, login.denials)
     if run.mode == "checks":
         diagnosis = diagnosis.with_plan(Repairable(repairable_faults(run.with_diagnosis(diagnosis))))
-    return replace(diagnosis, proof=(*diagnosis.proof, *describe_unknown_facts(run.reached.values()), *notes))
+    observations = list_observations(run.reached.values(), diagnosis.problems)
+    unknown = describe_unknown_facts(run.reached.values())
+    return replace(diagnosis, proof=(*diagnosis.proof, *observations, *unknown, *notes))
 
 
 def _give_first_verdict(run: Run, procedures: Sequence[Procedure]) -> HostDiagnosis:
@@ -239,7 +246,24 @@ def advise(run: Run, diagnosis: HostDiagnosis, denials: Sequence[Problem]) -> Ho
         return verdict.problems or conclude(other, verdict).problems
 
     trial = Trial(run.request, run.inventory, diagnose_again)
-    return trial.review(_add_outlook(run, trial.review(diagnosis), denials))
+    return trial.review(_add_outlook(run, trial.review(_try_edits(run, diagnosis)), denials))
+
+
+def _try_edits(run: Run, diagnosis: HostDiagnosis) -> HostDiagnosis:
+    """Return a refusal without the advice to edit a setting, if the diagnosis would stay the same."""
+
+    def diagnose_edited(facts: HostFacts) -> Sequence[Problem]:
+        other = run.with_diagnosis(None)
+        other.survey = {**run.survey, facts.name: facts}
+        with as_trial(), suppress(UnreadDataError):
+            return give_verdict(other).problems
+        return ()
+
+    problems = []
+    for problem in diagnosis.problems:
+        facts = run.reached.get(problem.host)
+        problems.append(try_edit(problem, facts, diagnose_edited) if facts else problem)
+    return diagnosis if tuple(problems) == diagnosis.problems else diagnosis.with_problems(problems)
 
 
 def _add_outlook(run: Run, diagnosis: HostDiagnosis, denials: Sequence[Problem]) -> HostDiagnosis:

@@ -280,7 +280,7 @@ def _ask(run: Run, attempts: Mapping[str, Attempt], outlook: str = "") -> Unansw
         block = lines(
             "Rerun this command after the following edit.", advise_hosts_block(run.inventory, questions.suggested)
         )
-    advice = lines(*on_losing, questions.advise(), block, outlook)
+    advice = lines(*on_losing, "Otherwise:" if any(on_losing) else "", questions.advise(), block, outlook)
     if block and outlook and run.reached:  # Requorum recognizes the other hosts, so an answer is hardly needed.
         advice = Detailed(advice)
         advice.brief = lines(
@@ -314,7 +314,7 @@ def _advise_on_losing(run: Run, error: UndiscoveredError) -> str:
         outcome = f"{extra} That run shows how to keep them."
     else:
         outcome = f"The other members have every write that is in {', '.join(facts.folders)}."
-    return f"If {name} was retired, {set_lost(name)} to go on without it. {outcome} Otherwise:"
+    return f"If {name} was retired, {set_lost(name)} to go on without it. {outcome}"
 
 
 def _is_every_member_serving(run: Run) -> bool:

@@ -107,7 +107,14 @@ class Run(BaseRun):
         lost = frozenset(host.name for host in self.inventory.etcd.hosts if host.lost)
         backup = str(self.inventory.backup.directory)
         hints = {host.name: Hints.of(host) for host in self.inventory.etcd.hosts}
-        self.surveyor = Surveyor(members, backup, self.platforms, lost, hints=hints)
+        self.surveyor = Surveyor(
+            members,
+            backup,
+            self.platforms,
+            lost,
+            hints=hints,
+            list_backups=lambda: self.newest_backups.result().backups,
+        )
         client_hosts = {name: self.remotes[name] for name in self.inventory.client_host_names}
         self.client_host_surveyor = ClientHostSurveyor(client_hosts, self.platforms)
         self.model: HostModel | None = None

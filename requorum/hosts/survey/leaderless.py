@@ -4,6 +4,7 @@ from collections.abc import Collection, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
 
+from requorum.common.parsing.urls import host_of
 from requorum.etcd.storage.membership import quorum_of, voters_of
 from requorum.hosts.diagnosis.preflight.start_failures import lacks_usable_data
 from requorum.hosts.diagnosis.preflight.stopped import is_stopped
@@ -27,11 +28,13 @@ def observe(remote: Remote, facts: HostFacts, *, is_thorough: bool = False) -> A
         return None
     command = activity.command(facts.conf, process.pid, has_status=has_status, is_thorough=is_thorough)
     observed = activity.parse(read_if_possible(remote, harmless(command), _SECONDS), process)
-    if not is_thorough:
-        return observed
+    return _with_errors(remote, observed) if is_thorough else observed
+
+
+def _with_errors(remote: Remote, observed: Activity) -> Activity:
     log = read_if_possible(remote, service_log.ERRORS_COMMAND, _SECONDS)
-    errors = service_log.parse_errors(log, process)
-    return replace(observed, errors=errors, logged_causes=service_log.parse_causes(log, process))
+    errors = service_log.parse_errors(log, observed.process)
+    return replace(observed, errors=errors, logged_causes=service_log.parse_causes(log, observed.process))
 
 
 def ask_process(remote: Remote, facts: HostFacts) -> RunningEtcd | None:
@@ -57,8 +60,8 @@ def should_have_leader(reached: Collection[HostFacts]) -> bool:
 
 def probe_members(remotes: Mapping[str, Remote], reached: Collection[HostFacts]) -> dict[str, HostFacts]:
     """Return the facts of the hosts that have data, with their links to each other and what their processes show."""
-    members = [facts for facts in reached if facts.has_data and not facts.move]
-    urls = [(facts.name, url) for facts in members for url in _listed_urls(facts) if peers.can_probe(url)]
+    members = [facts for facts in reached if facts.has_data]
+    urls = [(facts.name, url) for facts in members for url in _list_probed_urls(facts)]
 
     def links_of(facts: HostFacts) -> tuple[peers.Link, ...]:
         process, targets = process_of(facts), [(name, url) for name, url in urls if name != facts.name]
@@ -66,8 +69,9 @@ def probe_members(remotes: Mapping[str, Remote], reached: Collection[HostFacts])
         return peers.parse(read_if_possible(remotes[facts.name], harmless(command), _SECONDS), facts.name, targets)
 
     def activity_of(facts: HostFacts) -> Activity | None:
-        is_explained = facts.activity and facts.activity.state is not State.WAITING
-        return facts.activity if is_explained else observe(remotes[facts.name], facts, is_thorough=True)
+        if facts.activity and facts.activity.state is not State.WAITING:
+            return _with_errors(remotes[facts.name], facts.activity)  # Its state needs no longer observation.
+        return observe(remotes[facts.name], facts, is_thorough=True)
 
     with ThreadPoolExecutor(max_workers=3 * len(members) or 1) as pool:
         links = pool.map(links_of, members)
@@ -79,9 +83,12 @@ def probe_members(remotes: Mapping[str, Remote], reached: Collection[HostFacts])
         }
 
 
-def _listed_urls(facts: HostFacts) -> tuple[str, ...]:
+def _list_probed_urls(facts: HostFacts) -> list[str]:
+    """Return the URLs at which its peers look for a member. An address that it has lost may be another machine's now."""
     own = [m.peer_urls for m in facts.data.members if m.id == facts.data.node_id] if facts.data else []
-    return own[0] if own else facts.conf.peer_urls
+    listed = own[0] if own else facts.conf.peer_urls
+    lost = facts.move.old if facts.move else ()
+    return [url for url in listed if peers.can_probe(url) and host_of(url) not in lost]
 
 
 def process_of(facts: HostFacts) -> Process | None:

@@ -24,8 +24,10 @@ from requorum.hosts.diagnosis.preflight.running import is_in_quorum
 from requorum.hosts.diagnosis.verdict.unstarted import has_unplaced_member
 from requorum.hosts.facts.host import PARTIAL_FACTS, STATIC_FACTS, FactName, HostFacts, commands
 from requorum.hosts.facts.machine.activity import Activity
+from requorum.hosts.facts.member_process import process_with_detached_files
 from requorum.hosts.facts.state import ending, service_log
 from requorum.hosts.facts.state.ending import Ending
+from requorum.hosts.facts.state.last_start import LastStart
 from requorum.hosts.facts.without_member import EmptiedHost, HostWithoutMember
 from requorum.hosts.launchers.containers import pod
 from requorum.hosts.launchers.containers.docker import project_of
@@ -42,6 +44,7 @@ from requorum.hosts.survey.damage import with_damage
 from requorum.hosts.survey.discovery.discover import Hints, can_help_peers
 from requorum.hosts.survey.discovery.emptied import discover_unless_emptied
 from requorum.hosts.survey.discovery.observation import find_strangers
+from requorum.hosts.survey.drift import read_drift, read_last_start
 from requorum.hosts.survey.errors import Attempt, ConfigMovedError, IdleHostError, UndiscoveredError, as_remote_error
 from requorum.hosts.survey.histories import find_unrelated, read_histories
 from requorum.hosts.survey.leaderless import observe, probe_members, should_have_leader
@@ -51,6 +54,7 @@ from requorum.hosts.survey.readers import PendingRead, Readers, or_unreachable
 from requorum.hosts.survey.responder import with_own_response
 from requorum.hosts.survey.retired import as_retired
 from requorum.hosts.survey.without_login import probe_quorum
+from requorum.offline.backups.format import Backup
 from requorum.offline.logs.contact import Event, merge_readings, parse_contact
 from requorum.offline.logs.errors import is_crash_resolved, parse_crash
 from requorum.remote import (
@@ -90,6 +94,10 @@ class Surveyor:
     """The directories with etcd's data that a search has found on each host without a member."""
     unasked: Collection[FactName] = ()
     """The optional facts that the caller does not use. They keep their placeholders, so no diagnosis may follow."""
+    list_backups: Callable[[], Collection[Backup]] = tuple
+    """Returns the cluster's newest backups, with the newest first."""
+    _last_starts: dict[str, LastStart] = field(default_factory=dict, init=False, repr=False, compare=False)
+    """By host, the last start after which its member served. It is read once in a run."""
     _readers: Readers = field(default_factory=Readers, init=False, repr=False, compare=False)
     _peers: dict[str, EtcdConfig] = field(default_factory=dict, init=False, repr=False, compare=False)
     """By host, the settings that can help to discover another host: those from Compose, and those that were observed."""
@@ -119,9 +127,7 @@ class Surveyor:
         if not has_quorum:
             # The hosts' data may belong to different clusters, even if the IDs are the same.
             reached |= self._with_unrelated_data(reached)
-        if not any(facts.has_data for facts in reached.values()):
-            # etcd may never have been able to create any, which only its log shows.
-            reached |= self._with_endings(reached)
+        reached |= self._with_endings(reached)
         linked = self._with_links(reached)
         reached |= linked
         if any(reached[name].processes for name in unhealthy):
@@ -172,8 +178,11 @@ class Surveyor:
         return find_unrelated(self.remotes, with_data)
 
     def _with_endings(self, reached: Mapping[str, HostFacts]) -> dict[str, HostFacts]:
+        """Read how etcd ended on hosts without data, if it may never have had any, or if something has changed there."""
+        has_any_data = any(facts.has_data for facts in reached.values())
+        names = [name for name, facts in reached.items() if not facts.has_data and (facts.drift or not has_any_data)]
         return self._readers.each(
-            reached, "facts", lambda name: replace(reached[name], ending=self.ending(reached[name]))
+            names, "facts", lambda name: replace(reached[name], ending=self.ending(reached[name]))
         )
 
     def _with_nearby_data(self, reached: Mapping[str, HostFacts]) -> dict[str, HostFacts]:
@@ -246,6 +255,15 @@ class Surveyor:
             facts = probe_quorum(self.remotes[name], facts)
         if self._skips_writes(facts):
             facts = replace(facts, api=replace(facts.api, linear=False, error="it serves reads, but applies no write"))
+        with ThreadPoolExecutor(max_workers=1) as pool:  # The log is read while the data is.
+            last_start = pool.submit(self._recall_last_start, facts)
+            facts = self._with_own_data(facts, known)
+        if start := last_start.result():
+            facts = replace(facts, drift=read_drift(facts, start, self.list_backups))
+        return replace(facts, unused_data=self._read_unused_data(facts))
+
+    def _with_own_data(self, facts: HostFacts, known: HostFacts | UnreachableHost | None) -> HostFacts:
+        """Add what the data directory and the service log show of a member that does not serve."""
         if _is_unhealthy_member(facts):
             is_undisturbed = isinstance(known, HostFacts) and _has_not_ended(known, facts)
             facts = self.with_data(facts, may_have_ended=not is_undisturbed)
@@ -254,10 +272,29 @@ class Surveyor:
         elif not facts.api.is_healthy:
             # The log usually outlasts the data. It is read while the other hosts' data is.
             is_idle = isinstance(known, HostFacts) and not known.processes and not facts.processes
-            facts = replace(facts, contact=self.contacts.get(name, ()) if is_idle else self._recall_contact(facts))
+            facts = replace(
+                facts, contact=self.contacts.get(facts.name, ()) if is_idle else self._recall_contact(facts)
+            )
         # A WAL on a missing disk counts as gone once its host is declared lost. The database may be on another disk.
-        has_no_wal = not facts.has_data or (facts.data is not None and facts.machine.data_hidden and name in self.lost)
+        is_wal_lost = facts.data is not None and facts.machine.data_hidden and facts.name in self.lost
+        has_no_wal = not facts.has_data or is_wal_lost
         return self._with_db_only_revision(facts) if has_no_wal and facts.machine.has_database else facts
+
+    def _recall_last_start(self, facts: HostFacts) -> LastStart | None:
+        """Return the last good start of a member that does not serve. Under a marker, the changes are a recovery's own."""
+        if facts.api.is_healthy or facts.marker:
+            return None
+        if facts.name not in self._last_starts:
+            self._last_starts[facts.name] = read_last_start(self.remotes[facts.name], facts)
+        return self._last_starts[facts.name]
+
+    def _read_unused_data(self, facts: HostFacts) -> DataDir | None:
+        process = process_with_detached_files(facts)
+        if process and any(file.is_hidden for file in process.only_open) and facts.machine.data_has_wal:
+            return facts.data or self.data(facts)
+        if facts.drift.undo_of_directories and is_empty_host(facts):
+            return self.data(replace(facts, conf=facts.conf.assuming(facts.drift.undo_of_directories)))
+        return None
 
     def _skips_writes(self, facts: HostFacts) -> bool:
         """Return whether a healthy member's database is ahead of its Raft log, as it is after a start without the WAL.

@@ -16,7 +16,7 @@ REMEDIES = {
     ),
     "cannot-execute": "Correct the program, user or directory in {definition}.",
     "already-running": (
-        "Check whether another process uses etcd's ports or files. On shared storage, check other machines too. "
+        "Check whether any process uses etcd's ports or files. On shared storage, check other machines too. "
         "etcd also reports a lock if its database is only slow to open."
     ),
     "settings-wrong": "Correct the setting that the message names.",
@@ -48,7 +48,7 @@ class LoggedCause:
 
     def describe(self, quoted: Sequence[str] = ()) -> str:
         """Return the cause with its line, unless that is `quoted` already."""
-        summary = f"Its log points to a cause: {self.title}."
+        summary = f"Its log shows a possible cause: {self.title}."
         if any(self.line in line for line in quoted):
             return summary
         return lines(summary, command(self.line))

@@ -15,7 +15,7 @@ from requorum.common.parsing.etcd_log import readable_log
 from requorum.common.parsing.etcd_messages import any_of
 from requorum.etcd.storage.data_dir import Crash, DataDir
 from requorum.offline.logs.causes import LoggedCause, find_logged_causes, name_situations
-from requorum.offline.logs.quoting import quote_line
+lazy from requorum.offline.logs.scan import quote_error
 
 FATAL = (
     r'"level":"(fatal|panic)"| C \| |^[^ ]+ ([^ ]+ [^ ]+: )?(panic|fatal error): '
@@ -120,7 +120,7 @@ def list_last_messages(log: str) -> tuple[str, ...]:
     """Return the last few messages of a log that differ in more than their numbers. Each line begins with its time."""
     distinct: dict[str, str] = {}
     for _, text in reversed(list(timed_lines(log))):
-        message = quote_line(text)
+        message = quote_error(text)
         distinct.setdefault(re.sub(r"[0-9a-f]*\d[0-9a-f]*", "", message), message)
     return tuple(filter(None, distinct.values()))[:_ERRORS_QUOTED][::-1]
 

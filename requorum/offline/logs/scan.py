@@ -9,7 +9,7 @@ import math
 import re
 import string
 from collections import deque
-from collections.abc import Collection, Iterable, Iterator
+from collections.abc import Collection, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
 from enum import IntEnum
 from functools import cache, lru_cache
@@ -372,6 +372,29 @@ def _unwrap_docker_record(line: bytes) -> bytes:
     return printed.encode(errors="replace")
 
 
+def quote_error(text: str) -> str:
+    """Return a message without secrets and short enough to show, but with the phrase that identifies its situation."""
+    quoted = quote_line(text)
+    phrase = _interpret_line(text).phrase
+    if _words_of(phrase) in _reduce_to_words(quoted.encode(errors="replace")):
+        return quoted
+    return _add_phrase(quoted, phrase)
+
+
+def choose_telling_line(lines: Sequence[str]) -> str:
+    """Return the line whose situation is most likely a cause and not a consequence. Of several, it is the last."""
+    return min(reversed(lines), key=lambda line: _interpret_line(line).rank)
+
+
+def _interpret_line(text: str) -> _Meaning:
+    return _interpret(frozenset(_any_phrase().findall(_reduce_to_words(text.encode(errors="replace")))))
+
+
+def _add_phrase(quoted: str, phrase: str) -> str:
+    """Append a phrase that the redaction has removed. It comes from the catalogue, so it is no secret."""
+    return f"{quoted[:160]} ... {phrase.replace('%d', 'N')}"
+
+
 def _quote_tally(tally: _Tally) -> str:
     """Return the last line that shows a situation. For an unknown error, return the last one that has its message."""
     if tally.situation.name != "crash":
@@ -384,7 +407,7 @@ def _quote_tally(tally: _Tally) -> str:
 
 
 def _quote(line: bytes, phrase: str) -> str:
-    """Return the start of a line's message. Its middle is not quoted, because it could begin within a secret."""
+    """Return a line's message. It is redacted from its start, because a later part could begin within a secret."""
     line = _unwrap_docker_record(line[:_QUOTED_BYTES])
     text = _COLOUR.sub(b"", line).decode(errors="replace").replace("\t", " ")
     # A control character within a name would hide its value from the redaction.
@@ -393,5 +416,4 @@ def _quote(line: bytes, phrase: str) -> str:
         quoted = quote_line(message.strip())
         if _words_of(phrase) in _reduce_to_words(quoted.encode()):
             return quoted
-    start = quote_line(_PREFIX.sub("", text, count=1).strip())[:160]
-    return f"{start} ... {phrase.replace('%d', 'N')}"
+    return _add_phrase(quote_line(_PREFIX.sub("", text, count=1).strip()), phrase)

@@ -194,9 +194,9 @@ SITUATIONS = (
         ended_by=_LOADED, overriding=("Failed at step", "Failed to locate executable"),
     ),
     Situation(
-        "already-running", "Another process has etcd's port or files", ("address already in use",),
-        "Another etcd may still be running on this host. The plan names the process that has the port. etcd also "
-        "reports a locked database if it only takes long to open.",
+        "already-running", "etcd's port or files are in use", ("address already in use",),
+        "Another etcd may still be running on this host, or etcd's own listen URLs may overlap, as 0.0.0.0 and 127.0.0.1 "
+        "do. The plan shows which. etcd also reports a locked database if it only takes long to open.",
         _HOST,
         (
             *messages.LOCKED, "address already in use", "another etcd process is using", "db file is flocked",
@@ -245,7 +245,7 @@ SITUATIONS = (
         ended_by=_LOADED,
     ),
     Situation(
-        "wal-damaged", "The WAL is damaged", ("crc mismatch", "wal: file not found"),
+        "wal-damaged", "The WAL is damaged", ("crc mismatch", "wal: file not found", "exceeds the last WAL entry index"),
         f"A file of the WAL or a Raft snapshot is damaged or missing. {_KEEP_FILES}",
         _CRASHES,
         (
@@ -254,6 +254,7 @@ SITUATIONS = (
             "open wal error", "failed to read WAL", "failed to open WAL", "failed to repair WAL", "cannot be repaired",
             "do not increase continuously", "corrupted snapshot file", "snap file is corrupt", "snap: empty snapshot",
             "failed to read a snap file", "missing log entry", "is out of range [prevApplied",
+            "exceeds the last WAL entry index", "commit index is ahead of the last WAL entry",
         ),
         ended_by=_LOADED,
     ),

@@ -11,7 +11,8 @@ from requorum.run.upgrade import ServingMember, examine_upgrade
 
 def verify_settings() -> None:
     """Be the step that compares the settings of the serving members."""
-    differences = compare_serving(current_step().run.member_settings())
+    run = current_step().run
+    differences = compare_serving(run.member_settings(), has_auth=run.inventory.etcd.auth is not None)
     for problem in differences.warnings:
         warn(problem)
     with postcondition("every member accepts the same clients and requests"):

@@ -11,6 +11,7 @@ from requorum.common import invocation
 from requorum.common.consent import LossKind, flags_for
 from requorum.common.problems import Evidence, Problem
 from requorum.common.wording import RERUN, command, lines, rerun_with
+from requorum.etcd.storage.data_dir import DataDir
 from requorum.hosts.diagnosis.unreachable import Survey, reached_hosts
 from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.facts.member_process import (
@@ -147,6 +148,10 @@ def _deleted(hosts: Sequence[HostFacts], consequence: str) -> list[Problem]:
         process = process_with_detached_files(facts)
         if process is None:
             continue
+        unused = facts.unused_data
+        if unused and not unused.unwritten and _is_mount_at_fault(facts, process):
+            problems.append(_describe_two_stores(facts, process, unused))
+            continue
         summary = (
             f"The data directory was deleted, moved or replaced while etcd (process {process.pid}) was running. "
             f"It still has {', '.join(file.path for file in process.only_open)} open. {consequence}"
@@ -154,6 +159,28 @@ def _deleted(hosts: Sequence[HostFacts], consequence: str) -> list[Problem]:
         remedy = lines("Do not stop or restart etcd or the host.", _remedy(facts, process))
         problems.append(Problem("data-dir-deleted", facts.name, summary, remedy))
     return problems
+
+
+def _describe_two_stores(facts: HostFacts, process: Process, unused: DataDir) -> Problem:
+    """Return the problem of a process that uses other files than the data at its path. Undoing the mount would hide that."""
+    directory = facts.conf.data_dir
+    served = facts.api.status.revision if facts.api.status else None
+    state = f"at revision {unused.revision}" if unused.revision else "that could not be read"
+    summary = lines(
+        f"etcd (process {process.pid}) does not use the data in {directory}, "
+        "because a file system was mounted or unmounted there after it had started.",
+        f"That directory has other data, {state}.",
+        f"The files that etcd has open are at revision {served}." if served else "",
+    )
+    if served and served > (unused.revision or 0):
+        summary += " Either may be the one that clients need."
+    remedy = lines(
+        "Leave the mounts as they are, and first save any key that you need from the running etcd.",
+        f"To continue with the data in {directory}, then stop etcd on every host that has this problem:",
+        command(facts.advisor.keep_stopped_command(facts)),
+        f"{invocation.name('recovery')} starts it again. The other files stay on their file system.",
+    )
+    return Problem("data-dir-deleted", facts.name, summary, remedy)
 
 
 def _is_mount_at_fault(facts: HostFacts, process: Process) -> bool:

@@ -20,11 +20,12 @@ from requorum.etcd.tls.clocks import MAX_CLOCK_SKEW_SECONDS
 from requorum.etcd.versions import OLDEST, capabilities, release_of, shown
 from requorum.hosts.diagnosis.advice import advise_edit, advise_restart
 from requorum.hosts.diagnosis.bump import can_bump
+from requorum.hosts.diagnosis.edit_trial import check_with_trial
 from requorum.hosts.diagnosis.hazards.deleted_data import check_data_directory
 from requorum.hosts.diagnosis.hazards.other_process import other_processes
 from requorum.hosts.diagnosis.preflight.capacity import check_capacity, database_bytes
 from requorum.hosts.diagnosis.preflight.clocks import clock_advice
-from requorum.hosts.diagnosis.preflight.identity import advertises_loopback, advise_own_peer_url, advise_renaming
+from requorum.hosts.diagnosis.preflight.identity import advertises_loopback, advise_own_peer_url, ask_for_new_name
 from requorum.hosts.diagnosis.preflight.requirements import (
     check_etcdutl,
     check_programs,
@@ -314,8 +315,7 @@ def _check_member_name(facts: HostFacts) -> list[Problem]:
         conf.edits({"initial-cluster": conf.name})
     except ConfigError as error:
         summary = f"The member's name cannot go into the member list. {as_sentence(str(error))}"
-        remedy = advise_renaming(facts)
-        return [Problem("member-name-invalid", facts.name, summary, remedy)]
+        return [ask_for_new_name("member-name-invalid", facts, summary)]
     return []
 
 
@@ -549,6 +549,15 @@ def _force_places(facts: HostFacts, processes: Iterable[Process]) -> list[str]:
     return places
 
 
+def check_name_differs(facts: HostFacts, other: HostFacts) -> list[Problem]:
+    """Return a problem if a host has the same member name as another."""
+    conf = facts.conf
+    if conf.name != other.conf.name or facts.name == other.name:
+        return []
+    summary = f"{conf.spell('name')} is {conf.name}, the same name as on {other.name}."
+    return [ask_for_new_name("member-name-duplicate", facts, summary, [other])]
+
+
 def check_joinable(
     joiner: HostFacts,
     survivor: HostFacts,
@@ -579,9 +588,7 @@ def check_joinable(
     # `check_image_version` compares the versions that are not known yet.
     if not joiner.version_unconfirmed and not survivor.version_unconfirmed:
         problems += _check_same_release(joiner, survivor)
-    if conf.name == survivor.conf.name and name != survivor.name:
-        summary = f"{conf.spell('name')} is {conf.name}, the same as on {survivor.name}."
-        problems.append(Problem("member-name-duplicate", name, summary, advise_renaming(joiner)))
+    problems += check_with_trial(joiner, lambda facts: check_name_differs(facts, survivor))
     skew = joiner.machine.seconds_ahead_of(survivor.machine)
     if abs(skew) > MAX_CLOCK_SKEW_SECONDS:
         summary = f"Its clock differs by {skew:+.0f} s from that of {survivor.name}."

@@ -1,10 +1,13 @@
 """Advise on the name and the peer URL by which the other members know a host."""
 
 import re
+from collections.abc import Iterable
 from ipaddress import ip_address
+from itertools import chain, count
 from urllib.parse import urlsplit
 
 from requorum.common.parsing.urls import host_of, in_url
+from requorum.common.problems import Problem
 from requorum.etcd.config.values import PEER_URLS, split_urls
 from requorum.hosts.diagnosis.advice import advise_edit
 from requorum.hosts.facts.host import HostFacts
@@ -14,11 +17,17 @@ _LISTEN = "listen-peer-urls"
 _PLACEHOLDER = "ADDRESS"
 
 
-def advise_renaming(facts: HostFacts) -> str:
-    """Return how to name a member after its host. The name in the inventory is unique."""
-    name = re.sub(r"[^A-Za-z0-9.-]", "-", facts.name)
+def ask_for_new_name(code: str, facts: HostFacts, summary: str, others: Iterable[HostFacts] = ()) -> Problem:
+    """Return a problem whose remedy names a member after its host, with a name that no member has."""
+    taken = set()
+    for host in (facts, *others):
+        taken |= {host.conf.name, *(name for name, _ in host.peers)}
+    stem = re.sub(r"[^A-Za-z0-9.-]", "-", facts.name)
+    candidates = chain([stem], (f"{stem}-{number}" for number in count(2)))
+    edit = {"name": next(name for name in candidates if name not in taken)}
     # The member list gets the name at a start. A member that does not serve is started by the run.
-    return advise_edit(facts, {"name": name}, needs_restart=facts.api.is_healthy)
+    remedy = advise_edit(facts, edit, needs_restart=facts.api.is_healthy)
+    return Problem(code, facts.name, summary, remedy, edit=tuple(edit.items()))
 
 
 def advise_own_peer_url(facts: HostFacts) -> str:
@@ -33,13 +42,18 @@ def advise_own_peer_url(facts: HostFacts) -> str:
 
 def advise_peer_urls(facts: HostFacts, urls: tuple[str, ...]) -> str:
     """Return how to advertise these peer URLs, and to listen at one of them."""
+    edit = choose_peer_edit(facts, urls)
+    # A running etcd does not use the advertised URL. Its peers have the one in the member list.
+    return advise_edit(facts, edit, needs_restart=_LISTEN in edit)
+
+
+def choose_peer_edit(facts: HostFacts, urls: tuple[str, ...]) -> dict[str, str]:
     edit = {}
     if set(urls) != set(facts.conf.peer_urls):
         edit[PEER_URLS] = ",".join(urls)
     if not edit or not any(_is_listening(facts, url) for url in urls):
         edit[_LISTEN] = _listen_url_for(facts, urls[0])
-    # A running etcd does not use the advertised URL. Its peers have the one in the member list.
-    return advise_edit(facts, edit, needs_restart=_LISTEN in edit)
+    return edit
 
 
 def _is_listening(facts: HostFacts, url: str) -> bool:

@@ -15,6 +15,7 @@ from requorum.common.parsing.urls import THIS_MACHINE, host_of
 from requorum.common.problems import Problem
 from requorum.common.wording import command, lines
 from requorum.hosts.diagnosis.advice import advise_restart
+from requorum.hosts.diagnosis.drift import advise_undo
 from requorum.hosts.diagnosis.ending import Cause, definition_of, explain_logged
 from requorum.hosts.diagnosis.preflight.start_failures import down_reasons
 from requorum.hosts.diagnosis.wording import names_of
@@ -111,13 +112,11 @@ def unknown_cause_problem(members: Sequence[HostFacts], *, has_quorum: bool, may
     # Such a member has failed the survey's first read, and served a later one.
     has_served = any(facts.running and facts.running.serving_urls for facts in members)
     symptom = "does not serve reliably" if has_served else "does not serve"
-    unknown = ", and the cause is unknown"
     search = "Look at the load on the hosts and their disks, at packet loss and the MTU between them, and at etcd's settings."
-    if all(map(_list_logged_causes, members)):
-        unknown = ""
+    if all(_list_logged_causes(facts) or facts.drift.undo for facts in members):
         search = ""
     summary = lines(
-        f"etcd is running{where} but {symptom}{unknown}. The data is intact.",
+        f"etcd is running{where} but {symptom}, and the cause is unknown. The data is intact.",
         _for_each(members, _describe_status),
         f"These causes were ruled out: {', '.join(_list_ruled_out(members))}.",
         _for_each(members, _describe_process),
@@ -125,6 +124,7 @@ def unknown_cause_problem(members: Sequence[HostFacts], *, has_quorum: bool, may
         _for_each(members, lambda facts: lines(*(cause.summary for cause in _list_logged_causes(facts)))),
     )
     remedy = lines(
+        _for_each(members, advise_undo),
         _for_each(members, lambda facts: lines(*(cause.remedy for cause in _list_logged_causes(facts)))),
         search,
         _for_each(members, _advise_reading),
@@ -186,6 +186,7 @@ def _client_url_problem(facts: HostFacts, running: RunningEtcd) -> Problem:
         quote_errors(facts),
     )
     remedy = lines(
+        advise_undo(facts),
         f"Check the firewall for that address and port, etcd's settings for TLS and for requests, and "
         f"{facts.conf.locate('listen-client-urls')}. This shows the service log:",
         command(facts.advisor.log_command(facts)),

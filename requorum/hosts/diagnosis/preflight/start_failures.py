@@ -12,7 +12,8 @@ from requorum.hosts.diagnosis.hazards.misplaced_data import describe_other_data
 from requorum.hosts.diagnosis.preflight.capacity import has_alarm
 from requorum.hosts.diagnosis.preflight.certificate_settings import check_file_settings
 from requorum.hosts.diagnosis.preflight.clocks import clock_of
-from requorum.hosts.diagnosis.preflight.identity import advise_peer_urls
+from requorum.hosts.diagnosis.preflight.identity import advise_peer_urls, choose_peer_edit
+from requorum.hosts.diagnosis.preflight.listeners import check_listen_urls
 from requorum.hosts.diagnosis.preflight.space import check_not_full
 from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.facts.network.addresses import listens_at
@@ -105,6 +106,7 @@ def start_obstacles(facts: HostFacts) -> list[Problem]:
         *check_ownership(facts),
         *check_not_older_than_data(facts),
         *port_conflicts(facts),
+        *check_listen_urls(facts),
         *check_certificates(facts),
     ]
 
@@ -178,6 +180,7 @@ def down_reasons(facts: HostFacts) -> list[Problem]:
         *check_ownership(facts),
         *facts.advisor.config_problems(facts),
         *port_conflicts(facts),
+        *check_listen_urls(facts),
         *check_certificates(facts),
         *check_peer_urls(facts),
     ]
@@ -186,13 +189,15 @@ def down_reasons(facts: HostFacts) -> list[Problem]:
 def advertised_url_problem(facts: HostFacts, own: Member | DbMember) -> Problem:
     conf = facts.conf
     setting = conf.settings.get("initial-advertise-peer-urls")
+    listed = tuple(own.peer_urls)
     return Problem(
         "peer-url-mismatch",
         facts.name,
         f"{conf.source.place_of(setting)} advertises {', '.join(conf.peer_urls) or 'no peer URL'}, "
         "but the other members know this one at "
         f"{', '.join(own.peer_urls)}.",
-        advise_peer_urls(facts, tuple(own.peer_urls)),
+        advise_peer_urls(facts, listed),
+        edit=tuple(choose_peer_edit(facts, listed).items()),
     )
 
 
@@ -232,7 +237,8 @@ def check_peer_listener(facts: HostFacts) -> list[Problem]:
     advertise = conf.locate("initial-advertise-peer-urls")
     summary = f"{listen} is {conf.effective('listen-peer-urls')}, but {advertise} is {','.join(addresses_of)}."
     remedy = f"Check that the advertised URL is the intended one. {advise_peer_urls(facts, conf.peer_urls)}"
-    return [Problem("peer-url-mismatch", facts.name, summary, remedy)]
+    edit = choose_peer_edit(facts, conf.peer_urls)
+    return [Problem("peer-url-mismatch", facts.name, summary, remedy, edit=tuple(edit.items()))]
 
 
 def _find_local_addresses(facts: HostFacts, url: str) -> set[str]:

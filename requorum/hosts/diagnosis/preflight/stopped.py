@@ -104,6 +104,14 @@ def _would_start_differently(facts: HostFacts) -> bool:
     return bool(facts.unit.forced or facts.unit.forces)
 
 
+def may_fail_again(facts: HostFacts) -> bool:
+    """Return whether etcd's last start has failed, and nothing is known to have changed since."""
+    ending = facts.ending
+    if ending is None or ending.changed or ending.has_served:
+        return False
+    return not _would_start_differently(facts)
+
+
 def has_crashed_again(facts: HostFacts) -> bool:
     """Return whether Requorum has started etcd, and it has crashed on data that its peers contradict."""
     return bool(facts.data and facts.data.crash and _recorded_failure(facts))
@@ -152,6 +160,11 @@ def _rejects_setting(facts: HostFacts) -> bool:
     if "memory" in kinds and _has_tight_memory_limit(facts, ending):
         return True
     for line in ending.errors:
+        # No start has succeeded with a changed setting, and etcd's peers cannot be why this one has failed.
+        if not ending.has_loaded and any(
+            setting.is_logged and setting.is_named_in(line) for setting in facts.drift.settings
+        ):
+            return True
         for spelling in _REJECTED.findall(line):
             name = spelling.lower().replace("_", "-")
             if facts.has_flag(name) or name in facts.conf.settings:

@@ -16,6 +16,8 @@ The survivor is chosen in three steps. Each asks `etcd.survival`, which keeps th
    Otherwise `assessment.survivor` chooses the voter with the newest WAL, or the named one, and a new cluster is forced
    from it. If the newest data cannot be forced, it asks for a salvage.
 
+If an edit of the settings has cut off a majority that has its data, `undo` replaces the result with a request to undo it.
+
 The diagnosis does no I/O, except through `Capabilities.compare`.
 """
 
@@ -42,6 +44,7 @@ from requorum.hosts.diagnosis.verdict import evidence, moves, rules, with_quorum
 from requorum.hosts.diagnosis.verdict.members import Hosts, Surveyed, classify
 from requorum.hosts.diagnosis.verdict.result import HostDiagnosis, diagnose_single_survivor, in_order, unproven
 from requorum.hosts.diagnosis.verdict.rules import first_objection
+from requorum.hosts.diagnosis.verdict.undo import prefer_undo
 from requorum.inventory import Inventory
 from requorum.run.loss import SINCE_FORCED
 from requorum.run.verdict import Verdict
@@ -50,6 +53,12 @@ from requorum.run.verdict import Verdict
 def diagnose(inventory: Inventory, survey: Survey, *, capabilities: Capabilities = NO_CAPABILITIES) -> HostDiagnosis:
     """Return the diagnosis of a cluster, given what was read from each etcd host."""
     surveyed = Surveyed(inventory, _note_capabilities(survey, capabilities), capabilities)
+    return prefer_undo(_diagnose(surveyed), surveyed, lambda undone: _diagnose(replace(surveyed, survey=undone)))
+
+
+def _diagnose(surveyed: Surveyed) -> HostDiagnosis:
+    inventory = surveyed.inventory
+    capabilities = surveyed.capabilities
     early = _find_interrupted_work(surveyed) or _check_survey(surveyed)
     if early:
         return early

@@ -143,22 +143,23 @@ def client_url_shared(hosts: Surveyed) -> list[Problem]:
             continue
         summary = f"Its first client URL, {url}, is also another host's. It is not known which member responds there."
         for facts in sharing:
-            problems.append(Problem("shared-client-url", facts.name, summary, _advise_own_client_url(facts, hosts)))
+            problems.append(_ask_for_own_client_url(facts, hosts, summary))
     return problems
 
 
-def _advise_own_client_url(facts: HostFacts, hosts: Surveyed) -> str:
-    """Return how to put a URL that leads to this host alone before the shared one."""
+def _ask_for_own_client_url(facts: HostFacts, hosts: Surveyed, summary: str) -> Problem:
+    """Return a problem whose remedy puts a URL that leads to this host alone before the shared one."""
     conf = facts.conf
     shared = urlsplit(conf.client_urls[0])
     peer_hosts = [host for host in map(urls.host_of, conf.peer_urls) if host != shared.hostname]
     own_host = peer_hosts[0] if peer_hosts else hosts.inventory.host(facts.name).address
     own_url = f"{shared.scheme}://{urls.in_url(own_host)}:{min(conf.client_ports, default=2379)}"
     edit = {"advertise-client-urls": ",".join((own_url, *conf.client_urls))}
-    return lines(
+    remedy = lines(
         advise_edit(facts, edit, needs_restart=False),
         "etcd must listen at the first URL, and any certificate must be valid for it.",
     )
+    return Problem("shared-client-url", facts.name, summary, remedy, edit=tuple(edit.items()))
 
 
 def data_not_read(hosts: Surveyed) -> list[Problem]:

@@ -3,7 +3,7 @@
 import shlex
 from collections.abc import Iterable, Mapping
 from contextlib import suppress
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from ipaddress import ip_address
 from urllib.parse import urlsplit
 
@@ -61,11 +61,7 @@ class Move:
 
     def applied_to(self, conf: EtcdConfig) -> EtcdConfig:
         """Return the settings with the new address. The file contents stay as they are."""
-        changed = {
-            name: replace(setting, value=self.settings.get(name, setting.value))
-            for name, setting in conf.settings.items()
-        }
-        return replace(conf, settings=changed)
+        return conf.assuming({name: value for name, value in self.settings.items() if name in conf.settings})
 
 
 def listens_at(conf: EtcdConfig, url: str, addresses: Iterable[str] = ()) -> bool:

@@ -12,7 +12,6 @@ from dataclasses import dataclass, field, replace
 from datetime import datetime
 from itertools import takewhile
 
-from requorum.common.parsing.etcd_log import readable_log
 from requorum.common.parsing.etcd_messages import READY
 from requorum.common.shell import assign, shell_script
 from requorum.hosts.launchers.facts.preamble import TLS_FILES, variable_of
@@ -20,7 +19,7 @@ from requorum.hosts.launchers.facts.process import IS_RUNNING
 from requorum.hosts.launchers.facts.runtime import LOG
 from requorum.offline.logs.causes import MEASURED_ON_HOSTS, LoggedCause, find_logged_causes
 from requorum.offline.logs.errors import FATAL
-from requorum.remote.recording import recorded_errors
+lazy from requorum.offline.logs.scan import quote_error
 
 RECENT_SECONDS = 600
 """Once a process has run this long, the end of the one before it is of no interest."""
@@ -115,7 +114,7 @@ class _Run:
             before_usage = takewhile(lambda line: not line.lower().startswith("usage"), self.lines)
             said = [line for line in before_usage if not _NOT_AN_ERROR.search(line)][-2:]
         said += [line for line in self.lines if re.search(NO_FILES, line)][-1:]
-        return tuple(dict.fromkeys(map(_quotable, said)))[-3:]
+        return tuple(dict.fromkeys(map(quote_error, said)))[-3:]
 
     @property
     def manner(self) -> object:
@@ -198,14 +197,10 @@ def parse(output: str) -> Ending | None:
 def describe_starter(output: str) -> str:
     """Return why etcd's starter has not started it, from the output of COMMAND. Failing that, quote its last lines."""
     if obstacles := re.findall(r"(?m)^obstacle (.+)", output):
-        return _quotable(" ".join(obstacles))
+        return quote_error(" ".join(obstacles))
     logged = [line.strip().replace("exitCode=", "with status ") for line in _OF_STARTER.findall(output)[-2:]]
     heading = " These are the last lines of what should start it:" if logged else ""
-    return "\n  ".join([f"It is not known why etcd is down.{heading}", *map(_quotable, logged)])
-
-
-def _quotable(line: str) -> str:
-    return "".join(filter(str.isprintable, readable_log(recorded_errors(line))))[:300]
+    return "\n  ".join([f"It is not known why etcd is down.{heading}", *map(quote_error, logged)])
 
 
 def _time(text: str) -> float:
@@ -265,9 +260,10 @@ def _find_denied(errors: tuple[str, ...], lines: list[str], user: str) -> dict[s
     The latter are empty for a parent that `user` can enter. Paths are matched by their last part, because a container has
     others than its host.
     """
-    named = [
-        path for error in errors if "permission denied" in error.lower() for path in re.findall(r"/[^\s:\",]+", error)
-    ]
+    denials = "\n".join(error for error in errors if "permission denied" in error.lower())
+    named = re.findall(r"/[^\s:\",]+", denials)
+    # systemd names the program for any step that fails before it runs, so only a mode can show that it was denied.
+    programs = re.findall(r"(?:spawning|execute|executable) (/[^\s:\",]+)", denials)
     known = {match[4]: match for line in lines if (match := re.match(r"path ([\d.]+) (\S+) ([0-7]+) (.+)", line))}
     targets: list[str] = []
     for parts in (path.split("/")[:0:-1] for path in named):  # etcd may have failed to create the file
@@ -276,13 +272,13 @@ def _find_denied(errors: tuple[str, ...], lines: list[str], user: str) -> dict[s
         targets += [path for path in found_paths if path.endswith("/".join(parts[::-1]))] or found_paths[-1:]
 
     def is_closed(owner: str, mode: str) -> bool:
-        return not int(mode, 8) & (0o100 if owner.startswith(f"{user}:") else 0o001)
+        return not int(mode, 8) & (0o100 if owner.startswith(f"{user or 'root'}:") else 0o001)
 
-    return {
-        path: (
-            float(match[1]),
-            f"owner {match[2]}, mode {match[3]}" if path in targets or is_closed(match[2], match[3]) else "",
-        )
-        for path, match in known.items()
-        if any(f"{target}/".startswith(f"{path}/") for target in targets)
-    }
+    denied = {}
+    for path, match in known.items():
+        if not any(f"{target}/".startswith(f"{path}/") for target in targets):
+            continue
+        changed_at, owner, mode = match.group(1, 2, 3)
+        is_denied = is_closed(owner, mode) or (path in targets and path not in programs)
+        denied[path] = (float(changed_at), f"owner {owner}, mode {mode}" if is_denied else "")
+    return denied

@@ -121,7 +121,7 @@ print_telling_log_lines() {
     # the log too.
     printf '%s\nUsage\n' "${unit_log:-$(timed_log 3000)}" |
         grep -aE -B 3 ' systemd\[1\]: |'"$telling_lines"'|(^| )[Uu]sage(:|$| of)' |
-        tail -n 800 | cut -c 1-800
+        tail -n 800 | cut -c 1-3000
     # The kernel logs each process that it kills for lack of memory.
     timeout -k 1 3 journalctl -k -n 3000 --no-pager -o short-iso |
         grep -E "Killed process [0-9]+ \(${etcd_comm:-etcd}\)"

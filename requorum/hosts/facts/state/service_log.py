@@ -61,6 +61,12 @@ def parse_causes(output: str, process: Process) -> tuple[LoggedCause, ...]:
     return find_logged_causes((text for _, text in timed_lines(own_lines)), without=MEASURED_ON_HOSTS)
 
 
+def sender_of(line: str) -> int | None:
+    """Return the ID of the process that has logged a line of the journal; None for any other line."""
+    sender = _SENDER.match(line)
+    return int(sender[1]) if sender else None
+
+
 def _select_own_lines(log: str, process: Process, clocks: str) -> str:
     """Return the lines that a process has logged. Under a container engine or a wrapper, only their time shows that."""
     try:
@@ -72,8 +78,7 @@ def _select_own_lines(log: str, process: Process, clocks: str) -> str:
     since_start = []
     for line in log.splitlines():
         at, _ = next(timed_lines(line), (0.0, ""))
-        sender = _SENDER.match(line)
-        pid = int(sender[1]) if sender else None
+        pid = sender_of(line)
         if pid == process.pid and at >= started - SLACK_SECONDS:
             with_own_id.append(line)
         elif pid != 1 and at > started:

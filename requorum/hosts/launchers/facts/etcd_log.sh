@@ -20,16 +20,22 @@ timed_log() {
     esac
 }
 
-# Print those of the last lines that `select_newest` selects, each after its time.
-logged_matches() {
-    local count=$1 pattern=$2 frequent=$3
+# Print the same lines, with the newest first.
+reversed_log() {
+    local count=$1
     find_runtime
     if has_own_unit; then
         timeout 3 journalctl -u "$unit" -o short-iso --no-pager --all -r -n "$count" 2> /dev/null
     else
         # These logs are read from their oldest line, so a failure takes the newest ones.
         { timed_log "$count" || printf '\nthe log is cut short\n'; } | tac
-    fi | select_newest "$pattern" "$frequent"
+    fi
+}
+
+# Print those of the last lines that `select_newest` selects, each after its time.
+logged_matches() {
+    local count=$1 pattern=$2 frequent=$3
+    reversed_log "$count" | select_newest "$pattern" "$frequent"
 }
 
 # Print the last lines as etcd wrote them.

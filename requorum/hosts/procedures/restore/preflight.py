@@ -11,8 +11,8 @@ from requorum.etcd.snapshot import Snapshot
 from requorum.etcd.versions import release_of
 from requorum.hosts.diagnosis.bump import has_bump_flags
 from requorum.hosts.diagnosis.preflight.capacity import check_room_for_snapshot
-from requorum.hosts.diagnosis.preflight.hosts import check_joinable
-from requorum.hosts.diagnosis.preflight.identity import advertises_loopback, advise_own_peer_url, advise_renaming
+from requorum.hosts.diagnosis.preflight.hosts import check_joinable, check_name_differs
+from requorum.hosts.diagnosis.preflight.identity import advertises_loopback, advise_own_peer_url
 from requorum.hosts.diagnosis.preflight.requirements import check_etcdutl, check_user_access, restore_tool_version
 from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.facts.restore import Stage, stage_of
@@ -52,11 +52,11 @@ def check_restorable(
 
 def _check_distinct(facts: HostFacts, members: Sequence[HostFacts], coordinator: HostFacts) -> list[Problem]:
     """Find settings that were copied from another host. `check_joinable` compares the name with the coordinator's."""
-    conf, problems = facts.conf, []
+    conf = facts.conf
+    problems = []
     for other in (member for member in members if member.name != facts.name):
-        if conf.name == other.conf.name and coordinator.name not in (facts.name, other.name):
-            summary = f"{conf.spell('name')} is {conf.name}, the same as on {other.name}."
-            problems.append(Problem("member-name-duplicate", facts.name, summary, advise_renaming(facts)))
+        if coordinator.name not in (facts.name, other.name):
+            problems += check_name_differs(facts, other)
         if shared := sorted(set(conf.peer_urls) & set(other.conf.peer_urls)):
             summary = f"It advertises the peer URL {shared[0]}, as does {other.name}."
             is_own = host_of(shared[0]) in facts.machine.addresses and not advertises_loopback(facts)

@@ -18,6 +18,7 @@ from requorum.hosts.diagnosis.preflight.stopped import (
     is_exiting,
     is_failing_now,
     is_stopped,
+    may_fail_again,
 )
 from requorum.hosts.diagnosis.verdict.result import HostDiagnosis
 from requorum.hosts.facts.host import HostFacts
@@ -115,8 +116,15 @@ class StartRepair(Repair):
         for name in self._stopped:
             if name in self._hung:
                 yield Problem("member-hung", name, "etcd does not respond and makes no progress. It needs a restart.")
+            elif may_fail_again(facts := self.run.reached[name]):
+                summary = (
+                    "etcd is stopped. Its data is intact, but its last start has failed, and the next one may too."
+                )
+                yield Problem("member-stopped", name, lines(summary, describe_ending(facts)))
             else:
-                yield Problem("member-stopped", name, "etcd is stopped. Its data is intact, so starting it is enough.")
+                yield Problem(
+                    "member-stopped", name, "etcd is stopped. Its data is intact, so a recovery would start it."
+                )
 
     def describe(self) -> str:
         order = ", in this order" if len(self._stopped) > 1 else ""
