@@ -197,15 +197,20 @@ def _check_cpu(observed: Observed) -> Finding | None:
     limit = observed.latest.cpu_limit
     cores = (observed.increase("cpu_seconds") or 0) / window
     waited = observed.increase("cpu_wait_seconds") or 0
+    finding = "etcd gets too little CPU."
     if limit and cores >= 0.7 * limit:
         figure = f"it used {cores:.2f} cores, and its limit is {limit:.2f}."
         remedy = f"Raise the CPU limit of etcd's unit or container, or reduce the clients' load. {_IN_TURN}"
     elif waited >= window / 2:
         figure = f"its threads together waited {duration(waited)} for a CPU."
         remedy = "Move other work off this host, or give etcd more CPU. Also check the limits of its unit or container."
+        if not observed.member.is_serving:
+            # No commit shows that this slows it down. A member that retries in vain keeps a busy host waiting too.
+            finding = "etcd may get too little CPU."
+            severity = "warning"
     else:
         return None
-    summary = _sentences(f"etcd gets too little CPU. In the last {age(window)}, {figure}", _describe_commits(observed))
+    summary = _sentences(f"{finding} In the last {age(window)}, {figure}", _describe_commits(observed))
     return Finding(severity, Problem("cpu-short", observed.name, summary, remedy))
 
 
