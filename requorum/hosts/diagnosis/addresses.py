@@ -18,7 +18,7 @@ from requorum.etcd.config.model import EtcdConfig
 from requorum.etcd.config.values import split_urls
 from requorum.etcd.storage.backend import DbMember
 from requorum.etcd.storage.membership import quorum_of, voters_of
-from requorum.etcd.tls.certificates import is_address
+from requorum.etcd.tls.certificates import PAIRS, is_address, matches_name, names_in
 from requorum.hosts.diagnosis.lineage import own_id
 from requorum.hosts.diagnosis.preflight.certificates import kinds_to_renew
 from requorum.hosts.diagnosis.preflight.start_failures import lacks_usable_data
@@ -181,7 +181,22 @@ def _other_urls(facts: HostFacts, address: str, network: _Network) -> Move | Non
         return None  # The member list would send the peers to another machine.
     if is_reachable and not all(map(is_working, conf.peer_urls)):
         return None  # A listed URL that works would be replaced by one at which etcd does not listen.
+    if is_reachable and not facts.api.is_healthy and _is_certified_only_for(facts, conf.peer_urls, own.peer_urls):
+        return Move((), advertised[0], conf, is_rejected=True)
     return Move((), advertised[0], conf, is_reachable=is_reachable)
+
+
+def _is_certified_only_for(facts: HostFacts, new_urls: Iterable[str], listed_urls: Iterable[str]) -> bool:
+    """Return whether peers accept the member's certificate at all of its new URLs, and at none of the listed ones."""
+    chain = facts.certificates.certificates_in(PAIRS["peer"].cert)
+    if not chain:
+        return False
+    names = names_in(chain[0])
+
+    def is_accepted(url: str) -> bool:
+        return not url.startswith("https:") or matches_name(host_of(url), names)
+
+    return all(map(is_accepted, new_urls)) and not any(map(is_accepted, listed_urls))
 
 
 @dataclass(frozen=True)

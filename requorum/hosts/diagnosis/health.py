@@ -9,7 +9,7 @@ from requorum.common.wording import lines
 from requorum.etcd.api.responses import Member
 from requorum.hosts.diagnosis.advice import advise_edit, format_member_list
 from requorum.hosts.diagnosis.endpoints import HostAddresses, host_of_url, hosts_of
-from requorum.hosts.diagnosis.preflight.hosts import check_joinable
+from requorum.hosts.diagnosis.preflight.hosts import DUPLICATE_NAME, check_joinable, check_name_is_free
 from requorum.hosts.diagnosis.unknown_facts import check_all_known
 from requorum.hosts.diagnosis.verdict.result import HostDiagnosis
 from requorum.hosts.facts import marker
@@ -267,8 +267,9 @@ def check_compatible(facts: HostFacts, others: Sequence[HostFacts]) -> list[Prob
     problems: list[Problem] = []
     for other in others:
         if other is not facts:
-            problems += check_joinable(facts, other, ())
-    return list(dict.fromkeys(problems))
+            # Only one of two namesakes needs a new name.
+            problems += [problem for problem in check_joinable(facts, other, ()) if problem.code != DUPLICATE_NAME]
+    return [*dict.fromkeys(problems), *check_name_is_free(facts, others)]
 
 
 def _finish_recovery() -> str:

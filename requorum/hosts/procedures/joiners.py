@@ -13,6 +13,7 @@ from requorum.hosts.diagnosis.preflight.hosts import (
     check_binaries,
     check_host,
     check_joinable,
+    check_name_is_free,
     check_storage,
     foreign_ports,
 )
@@ -92,6 +93,9 @@ def find_obstacles(run: Run, name: str) -> Iterator[Problem]:
     keeps_data = facts.has_data and name not in run.current_diagnosis.others
     for problem in check_joinable(facts, survivor, authority.problems(etcd), made=authority.kinds(etcd)):
         yield problem if problem.host == name else replace(problem, host=name, summary=problem.headline)
+    if facts.conf.name != survivor.conf.name and not keeps_data:  # `check_joinable` has compared those two.
+        staying = {*run.current_diagnosis.members, *run.current_diagnosis.joiners}
+        yield from check_name_is_free(facts, [host for host in run.reached.values() if host.name in staying])
     yield from (*check_storage(facts, survivor, keeps_data=keeps_data), *check_quota(facts, survivor))
     if not facts.has_data and not facts.version_unconfirmed:  # The programs verify the backup of any data.
         yield from check_binaries(facts)

@@ -28,7 +28,7 @@ def locate_member(remote: Remote, facts: HostFacts, reached: Collection[HostFact
         resolved = parse_resolved(remote.run(harmless(resolve_command(names)), seconds=30).stdout)
     located = with_move(facts, address, resolved, stalled=is_stalled(reached))
     move = located.move
-    is_unconfirmed = move is not None and not (move.old or move.is_reachable)
+    is_unconfirmed = move is not None and not (move.old or move.is_reachable or move.is_rejected)
     if move and is_unconfirmed and facts.processes:
         # An etcd that still answers as it is listed was not restarted with these settings, and may be in a quorum.
         own = [url for url in move.listed if url.startswith("http") and host_of(url) not in THIS_MACHINE]

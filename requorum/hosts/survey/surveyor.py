@@ -285,8 +285,11 @@ class Surveyor:
         if facts.api.is_healthy or facts.marker:
             return None
         if facts.name not in self._last_starts:
-            self._last_starts[facts.name] = read_last_start(self.remotes[facts.name], facts)
+            self._last_starts[facts.name] = self.last_start(facts)
         return self._last_starts[facts.name]
+
+    def last_start(self, facts: HostFacts) -> LastStart:
+        return read_last_start(self.remotes[facts.name], facts)
 
     def _read_unused_data(self, facts: HostFacts) -> DataDir | None:
         process = process_with_detached_files(facts)

@@ -14,6 +14,7 @@ _INCIDENTAL = re.compile(
     r"|(?<=is activating \()[a-z-]+|\d+(?= times in a row)"  # the phase and the length of a crash loop
     r"|(?<=--survivor )[\w.-]+"  # the survivor, which is the own name of one host
     r"|\b\d+(\.\d+){3}(:\d{5})?|\[[\da-f]*:[\da-f:]+\](:\d{5})?"  # addresses, with any ephemeral port
+    r"|(?<=://)[\w.-]+(?=:\d)"  # the host in a URL
 )
 
 

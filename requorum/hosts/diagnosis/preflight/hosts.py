@@ -61,6 +61,8 @@ _MAX_LISTED = 3
 _WAL_ENTRY = re.compile(rf".*\.(wal|tmp|broken|bak|old)|({BACKUP_STEM}|lost\+found).*")
 """Names to expect in an emptied WAL directory, from etcd, Requorum or an operator who renamed its files."""
 
+DUPLICATE_NAME = "member-name-duplicate"
+
 
 def check_host(
     facts: HostFacts,
@@ -551,11 +553,22 @@ def _force_places(facts: HostFacts, processes: Iterable[Process]) -> list[str]:
 
 def check_name_differs(facts: HostFacts, other: HostFacts) -> list[Problem]:
     """Return a problem if a host has the same member name as another."""
-    conf = facts.conf
-    if conf.name != other.conf.name or facts.name == other.name:
-        return []
-    summary = f"{conf.spell('name')} is {conf.name}, the same name as on {other.name}."
-    return [ask_for_new_name("member-name-duplicate", facts, summary, [other])]
+
+    def check(host: HostFacts) -> list[Problem]:
+        conf = host.conf
+        if conf.name != other.conf.name or host.name == other.name:
+            return []
+        summary = f"{conf.spell('name')} is {conf.name}, the same name as on {other.name}."
+        return [ask_for_new_name(DUPLICATE_NAME, host, summary, [other])]
+
+    return check_with_trial(facts, check)
+
+
+def check_name_is_free(facts: HostFacts, hosts: Iterable[HostFacts]) -> list[Problem]:
+    """Return a problem if another of these hosts keeps this one's name. That is the first with data, or else the first."""
+    namesakes = [host for host in hosts if host.conf.name == facts.conf.name]
+    keeper = max(namesakes, key=lambda host: host.has_data, default=facts)
+    return check_name_differs(facts, keeper)
 
 
 def check_joinable(
@@ -588,7 +601,7 @@ def check_joinable(
     # `check_image_version` compares the versions that are not known yet.
     if not joiner.version_unconfirmed and not survivor.version_unconfirmed:
         problems += _check_same_release(joiner, survivor)
-    problems += check_with_trial(joiner, lambda facts: check_name_differs(facts, survivor))
+    problems += check_name_differs(joiner, survivor)
     skew = joiner.machine.seconds_ahead_of(survivor.machine)
     if abs(skew) > MAX_CLOCK_SKEW_SECONDS:
         summary = f"Its clock differs by {skew:+.0f} s from that of {survivor.name}."

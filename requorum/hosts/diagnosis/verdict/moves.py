@@ -43,6 +43,8 @@ def describe_moves(hosts: Hosts) -> tuple[str, ...]:
         # While the new address is unknown, `move.settings` is empty although the settings are outdated.
         where = "Its settings still have" if move.settings or not move.new else "The member list still has"
         effect = ", so etcd cannot bind" if move.cannot_bind else ""
+        if move.is_rejected:
+            effect = ", which its certificate does not cover"
         descriptions.append(f"{facts.name}: Its {what} has changed {move.route}. {where} the old one{effect}.")
     return tuple(descriptions)
 

@@ -47,6 +47,8 @@ class Move:
     """The peer URLs in the member list; none if the host has no data."""
     is_reachable: bool = False
     """One of those still leads to the member, so it can be part of a quorum before the list is corrected."""
+    is_rejected: bool = False
+    """They lead to the member, but its peer certificate is valid only for the new URLs."""
 
     @property
     def route(self) -> str:

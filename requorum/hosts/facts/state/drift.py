@@ -109,7 +109,7 @@ def find_drift(
 
 
 def list_changed_files(start: LastStart) -> tuple[ChangedFile, ...]:
-    """Return the files that have changed since the start, with the oldest change first."""
+    """Return the files that have changed since the start, sorted by path."""
     if start.at:
         since = start.at
     elif start.data_created_at:
@@ -118,7 +118,7 @@ def list_changed_files(start: LastStart) -> tuple[ChangedFile, ...]:
     else:
         return ()
     changed = [ChangedFile(path, at) for path, at in start.changed_at.items() if at > since + _SLACK_SECONDS]
-    return tuple(sorted(changed, key=lambda file: (file.at, file.path)))
+    return tuple(sorted(changed, key=lambda file: file.path))
 
 
 def _read_given_values(logged: LoggedStart, conf: EtcdConfig, flags: set[str]) -> dict[str, str]:

@@ -15,7 +15,7 @@ from requorum.hosts.diagnosis.assessment.capabilities import Capabilities
 from requorum.hosts.diagnosis.drift import describe_drift
 from requorum.hosts.diagnosis.edit_trial import check_with_trial
 from requorum.hosts.diagnosis.observations import list_observations
-from requorum.hosts.diagnosis.preflight.hosts import check_name_differs
+from requorum.hosts.diagnosis.preflight.hosts import check_name_differs, check_name_is_free
 from requorum.hosts.diagnosis.preflight.listeners import check_listen_urls
 from requorum.hosts.diagnosis.preflight.stopped import may_fail_again
 from requorum.hosts.diagnosis.verdict.diagnose import diagnose
@@ -214,3 +214,9 @@ def test_a_new_name_is_not_one_that_a_member_has() -> None:
     twin = replace(b.emptied(3), name="m1", conf=b.conf(3, ETCD_NAME="m1"))
     [problem] = check_name_differs(twin, b.healthy(1))
     assert dict(problem.edit) == {"name": "m1-2"}
+
+
+def test_of_two_namesakes_only_the_one_without_data_is_asked_for_a_new_name() -> None:
+    twin = replace(b.emptied(3), conf=b.conf(3, ETCD_NAME="m1"))
+    hosts = [twin, b.healthy(0), b.healthy(1)]
+    assert [problem.host for facts in hosts for problem in check_name_is_free(facts, hosts)] == [twin.name]

@@ -61,6 +61,9 @@ class Counted(LocalShell):
         if script in (service_log.CONTACT_COMMAND, service_log.CRASH_COMMAND):
             self.meanwhile.append("crash" if script == service_log.CRASH_COMMAND else "leader loss")
             return super().run(script, seconds=seconds)
+        if "print_last_start" in script:
+            self.meanwhile.append("last start")
+            return Said(0, "", "")
         if script == ending.COMMAND:
             self.meanwhile.append("ending")
             return Said(0, "", "")

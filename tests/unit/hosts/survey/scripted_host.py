@@ -5,6 +5,7 @@ from dataclasses import dataclass, field
 
 from requorum.etcd.storage.data_dir import DataDir
 from requorum.hosts.facts.host import HostFacts
+from requorum.hosts.facts.state.last_start import LastStart
 from requorum.hosts.survey.addresses import foreign_urls
 from requorum.hosts.survey.surveyor import Surveyor
 from requorum.offline.logs.contact import Event
@@ -40,6 +41,9 @@ class Scripted(Surveyor):
 
     def _read_ending(self, facts: HostFacts) -> str:
         return ""
+
+    def last_start(self, facts: HostFacts) -> LastStart:
+        return LastStart()
 
     def contact(self, facts: HostFacts) -> tuple[Event, ...]:
         return self.logged

@@ -99,7 +99,7 @@ def test_unhealthy_member_also_has_its_data_read(tmp_path: Path) -> None:
     assert data is not None
     assert (data.error, data.log and data.log.last_index) == ("", 185)
     assert hosts[name(0)].calls == [DISCOVERY, EVERY, "database", "log", "log"]
-    assert sorted(hosts[name(0)].meanwhile) == ["crash", "ending", "leader loss"]
+    assert sorted(hosts[name(0)].meanwhile) == ["crash", "ending", "last start", "leader loss"]
     assert [hosts[name(n)].calls for n in (1, 2)] == [[DISCOVERY, EVERY, {"api"}, "database", "log", "log"]] * 2
 
 

@@ -37,6 +37,7 @@ from requorum.hosts.facts.machine.running import FailedUrl, RunningEtcd
 from requorum.hosts.facts.marker import Marker
 from requorum.hosts.facts.network.peers import Outcome
 from requorum.hosts.facts.state import ending
+from requorum.hosts.facts.state.last_start import LastStart
 from requorum.hosts.procedures.quota import facts as usage
 from requorum.hosts.procedures.quota import procedure as quota
 from requorum.hosts.procedures.restore.salvage.replayer import Replayer
@@ -100,6 +101,7 @@ def fake_hosts(world: World, markers: Mapping[str, Marker] | None = None) -> Ite
         (trial, "_try_copy", lambda _, facts: fake.try_copy(facts.name)),
         (locks, "lock_all_hosts", lambda _: None),
         (Surveyor, "contact", lambda _, facts: ()),
+        (Surveyor, "last_start", lambda _, facts: LastStart()),
         (
             histories,
             "have_common_record",
