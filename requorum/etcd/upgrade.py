@@ -84,15 +84,6 @@ def describe_obstacles(obstacles_by_place: Mapping[str, Obstacles]) -> list[Prob
     return problems
 
 
-def warn_of_promotion(versions: Iterable[str]) -> str:
-    """Return the task that a join leaves in a cluster of these versions, whose files are not read; empty if none."""
-    for version in versions:
-        can = capabilities(version)
-        if can.has_learners and not can.stores_promotions:
-            return f"etcd {version} does not store a new member's promotion to voter. {_REPAIR_MEMBERS}"
-    return ""
-
-
 def _name_places(places: Iterable[str]) -> str:
     names = ", ".join(places)
     return f" of {names}" if names else ""

@@ -58,8 +58,6 @@ class Capabilities:
         bool, _Range((2,), (3, 2, 29)), _Range((3, 3), (3, 3, 19)), _Range((3, 4), (3, 4, 4))
     ]
     """A defragmentation adds to the `db.tmp` that a killed one has left, so deleted keys and users return (etcd PR 11613)."""
-    stores_promotions: Annotated[bool, _Range((3, 4), (3, 5, 1)), _Range((3, 5, 20))]
-    """A learner's promotion is written to the database, from which 3.6 loads the member list."""
     has_etcdutl: Annotated[bool, _Range((3, 5))]
     """`etcdutl` exists."""
     needs_etcdutl: Annotated[bool, _Range((3, 6))]

@@ -9,7 +9,6 @@ from requorum.hosts.plugin.image_tools import check_extracted_version, needs_ver
 from requorum.hosts.recovery.fixtures.cluster import Cluster
 from requorum.hosts.recovery.host import Host
 from requorum.hosts.recovery.roles import Role
-from requorum.hosts.recovery.upgrade import upgrade_notes
 from requorum.hosts.runtimes.static_pod import probe as liveness_probe
 from requorum.internal import operations
 from requorum.plugin.steps.step import note
@@ -79,4 +78,3 @@ def manual_tasks(cluster: Cluster) -> Iterator[str | Problem]:
     yield from cluster.tasks_after_bump()
     yield from inventory_cleanup_notes(run.inventory, run.hosts(Role.FINAL_MEMBERS))
     yield from cluster.unchanged_settings_tasks()
-    yield from upgrade_notes(run.current_diagnosis, run.reached.values())

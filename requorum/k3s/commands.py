@@ -18,7 +18,6 @@ from requorum.common.shell import sh
 from requorum.common.wording import command, lines
 from requorum.etcd.alarms import NOSPACE, can_keep_history, suggest_quota, warn_of_quota
 from requorum.etcd.api.member_names import member_names
-from requorum.etcd.upgrade import warn_of_promotion
 from requorum.etcd.versions import release_of
 from requorum.inventory import Inventory
 from requorum.k3s.facts import ASIDE_PREFIX, RESET_DONE, Server, Survey, name_node
@@ -287,8 +286,6 @@ class Instructions:
             purpose.append(f"Let {server.name} join as a new member. The cluster keeps serving.")
         if joiners[1:]:
             purpose.append(f"These join in later stages, one at a time: {', '.join(work.rejoins[1:])}.")
-        elif joiners and anchor.api.status:  # The last join is early enough for this.
-            purpose.append(warn_of_promotion([anchor.api.status.version]))
         gone = [name_node(member.name) for member in work.removals if member.name]
         if gone and not joiners:
             retire = f"also delete its Node, and remove it from the inventory {self.inventory.path.name}"

@@ -164,10 +164,8 @@ class Evidence:
         account = account_of(report)
         if report.exercise == "drill":
             self.drill_times = describe_drill_times(report, account.recovery)
-        if loss := account.answers.get("data_loss"):
-            self.stated_loss = loss.headline
-            if account.loss and account.loss.learnt:
-                self.stated_loss += f". {account.loss.learnt.removesuffix('.')}"
+        if account.loss and "data_loss" in account.answers:
+            self.stated_loss = account.loss.brief
         try:
             write_page_if_installed(self._run.folder)
         except AllureError as error:

@@ -123,6 +123,8 @@ class Diagnosis:
     """Running members may elect a leader or begin to serve by themselves, so a later survey may find that."""
     down: bool = False
     """No member responds, not even those in `members`."""
+    serving: tuple[str, ...] = ()
+    """The hosts that serve reads at the end of a run, with whichever data. They need not be `members`."""
     problems: tuple[Problem, ...] = ()
     """Why the runbook refuses to continue."""
     never_written: bool = False
@@ -177,7 +179,7 @@ class Diagnosis:
     @property
     def loss(self) -> str:
         """What a recovery may lose, in short sentences on one or more lines."""
-        return str(self.possible_loss)
+        return self.possible_loss.statement
 
     @property
     def is_lossless(self) -> bool:

@@ -2,7 +2,7 @@
 
 A `Loss` is read in three ways, so a new field may have to be handled in each:
 
-- `__str__` gives the text for the operator.
+- `__str__` gives the text, and `statement` puts "None", "Possible" or "Certain" before it for the operator.
 - `stable_lines` gives that text as a plan records it. Approved plans are compared with it, so it must not be reworded.
 - `assess` gives the value for the journal and the reports. `_find_extent` decides whether it may say "none".
 """
@@ -12,6 +12,7 @@ from dataclasses import dataclass, replace
 from enum import Enum
 
 from requorum.audit.journal.records import AssessedLoss, ForcedLog, LossExtent, LossPeriod, RunOutline
+from requorum.audit.report.terms import KEPT
 from requorum.common.text import plural
 from requorum.common.wording import lines
 
@@ -83,6 +84,8 @@ class Loss:
     """What is lost because the new cluster starts from a snapshot, which has no v2 data, in a sentence."""
     v2_keys: int = 0
     """How many v2 keys the restored backup has."""
+    replaces_cluster: bool = False
+    """A restore replaces data that does not continue the snapshot, so that the loss is not one of later writes."""
     unconsulted: str = ""
     """Which backups could not be compared with the kept data, in a sentence."""
     volatile: tuple[str, ...] = ()
@@ -144,6 +147,25 @@ class Loss:
         return self
 
     @property
+    def statement(self) -> str:
+        """The text for the operator, whose first word says how certain the loss is."""
+        text = str(self)
+        assessed = self.assess(())
+        if assessed is None or text.startswith(("Possible. ", "Certain. ")):  # The latter are recalled.
+            return text
+        if self.recalled and text.startswith("None. "):
+            return text
+        text = lines(self._describe_replacement(), text.removeprefix("None. ").removeprefix("Unknown. "))
+        if assessed.period:
+            text = text.replace(assessed.period.evidence, f"{KEPT} {assessed.period.evidence}", 1)
+        return f"{assessed.certainty}. {text}"
+
+    def _describe_replacement(self) -> str:
+        if not self.replaces_cluster:
+            return ""
+        return "All keys of the present cluster are replaced with those of the snapshot."
+
+    @property
     def untimed(self) -> str:
         """The text without the period, whose times vary a little from one survey to the next."""
         return str(replace(self, missing=None, recalled="", unconsulted=""))
@@ -182,7 +204,7 @@ class Loss:
         )
         return AssessedLoss(
             extent=self._find_extent(),
-            reasons=tuple(uncounted._describe(with_answer=False).splitlines()),
+            reasons=tuple(lines(self._describe_replacement(), uncounted._describe(with_answer=False)).splitlines()),
             forecasts=tuple(lines(*self.given_up, *self.counts).splitlines()),
             read=read,
             unread=self.uninspected,
@@ -194,6 +216,7 @@ class Loss:
             period=self._find_period(),
             v2_keys=self.v2_keys,
             backup=self.backup,
+            has_later_writes=self.extent == "since-snapshot" and (self.has_lost_writes or bool(self.lost_keys)),
         )
 
     def _find_period(self) -> LossPeriod | None:
@@ -306,7 +329,7 @@ class Loss:
         known = "" if is_salvage or self.extent == "none" else self.known
         if missing.period is not None:
             is_headline = self._find_period() is not None and self._find_extent() == "unknown"
-            answer = f"{missing.period.headline}." if with_answer or not is_headline else ""
+            answer = f"{missing.period.statement}." if with_answer or not is_headline else ""
         elif missing.is_none:
             answer = ""  # Something else is lost.
         else:

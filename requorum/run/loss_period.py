@@ -396,4 +396,4 @@ def _make_period(start: _Start, end: float | None, now: float) -> LossPeriod:
         f"between about {show(since).removesuffix(' UTC')} and {show(until)}" if until else f"after about {show(since)}"
     )
     writes = f"Up to {age(length)} of writes: those" if length >= LONG_SECONDS else "Writes"
-    return LossPeriod(since, until, start.evidence, f"{writes} {times}, if there were any")
+    return LossPeriod(since, until, start.evidence, f"{writes} {times} may be missing")

@@ -10,7 +10,6 @@ from requorum.common.threads import map_concurrently
 from requorum.common.wording import Lasting
 from requorum.etcd.api.client import PROBE
 from requorum.etcd.api.responses import Status
-from requorum.etcd.upgrade import warn_of_promotion
 from requorum.etcd.watchers import list_tasks_after_bump
 from requorum.offline.salvage.inspection.space import advise_on_writers
 from requorum.plugin.steps.assertions import require
@@ -150,11 +149,6 @@ class StatefulSet:
                 return None
 
         return list_tasks_after_bump(get, self.work.patroni)
-
-    def advise_on_join(self) -> list[str]:
-        """Return the task that a learner's promotion leaves. A resumed run no longer knows of that join."""
-        versions = [replica.status.version for replica in self.survey.replicas.values() if replica.status]
-        return [Lasting(warn_of_promotion([*versions, self.run.version]))]
 
     def advise_on_causes(self) -> list[str]:
         """Return the tasks that keep the fault from coming back. A resumed run may no longer see that fault."""

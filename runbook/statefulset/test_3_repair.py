@@ -9,7 +9,6 @@ from requorum.statefulset.internal import (
     StatefulSet,
     action,
     note,
-    note_each,
     postcondition,
     precondition,
     save_snapshot,
@@ -106,4 +105,3 @@ def test_join(host: PodHost, statefulset: StatefulSet) -> None:
         executor.apply(statefulset.operations.join(host.name))
     with postcondition("the member serves"):
         wait_for(lambda: statefulset.check_serving([host.name]), [], statefulset.start_seconds)
-    note_each(statefulset.advise_on_join(), topic="manual-task")

@@ -219,4 +219,5 @@ def test_after_a_forced_start_only_the_known_versions_store_a_voter_as_a_learner
             member.kill()
             joiner.kill()
         has_learner = any(listed.is_learner for listed in db.members)
-        assert (len(db.members), has_learner) == (2, not capabilities(member.etcd.version).stores_promotions)
+        loses_promotions = (3, 5, 1) <= tuple(map(int, member.etcd.version.split("."))) < (3, 5, 20)
+        assert (len(db.members), has_learner) == (2, loses_promotions)

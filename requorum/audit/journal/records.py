@@ -121,6 +121,11 @@ class LossPeriod:
     """What shows `since`, in a sentence."""
     headline: str
 
+    @property
+    def statement(self) -> str:
+        """The headline. Releases up to 0.10.0 recorded it with an ending that was read as a certain loss."""
+        return self.headline.replace(", if there were any", " may be missing")
+
 
 @dataclass(frozen=True)
 class SeenMember:
@@ -173,6 +178,15 @@ class AssessedLoss:
     """The name of a backup whose later writes the operator has agreed to lose."""
     v2_keys: int = 0
     """How many v2 keys the restored backup has. A snapshot does not contain them."""
+    has_later_writes: bool = False
+    """The data that a restore replaces is known to have writes since the snapshot."""
+
+    @property
+    def certainty(self) -> str:
+        """The first word of every statement of this loss."""
+        if self.extent == "none":
+            return "None"
+        return "Certain" if self.extent == "some" or self.has_later_writes or self.v2_keys else "Possible"
 
 
 @dataclass(frozen=True)

@@ -153,7 +153,7 @@ def _name_fault(report: Report, first: RunOutline) -> str:
     if not first.surveyed_at or not _was_seen(first):
         return "Unknown"
     if first.verdict == "lost":
-        return "Quorum was lost"
+        return "Members served without the cluster's data" if found_quorum(first) else "Quorum was lost"
     if first.verdict == "undelete":
         return "An undelete was requested"
     # A repair of a healthy cluster, such as a renewal, has this verdict from its first run on.
@@ -164,8 +164,12 @@ def _name_fault(report: Report, first: RunOutline) -> str:
         return "No member was serving"
     if first.alarm_until:
         return "An alarm blocked writes"
+    # A host that does not answer over SSH may have a healthy member.
+    unreachable = {change.host for change in first.states if change.state == "unreachable"}
+    if failed := [host for host, _ in first.faults if host not in unreachable]:
+        return f"{plural(len(failed), 'member')} failed"
     if first.faults:
-        return f"{plural(len(first.faults), 'member')} failed"
+        return f"{plural(len(first.faults), 'host')} could not be reached"
     if report.snapshot:
         return "A restore was requested"
     if first.verdict == "unfinished":
@@ -193,7 +197,7 @@ def _count_seconds_without_writes(recovery: Recovery) -> float | None:
     for run in recovery.runs:
         if run.alarm_until and not run.writable_at:
             periods.append(between(run.surveyed_at, run.alarm_until))
-        elif not recovery.outages and not found_quorum(run):
+        elif not recovery.outages and not found_quorum(run) and _was_seen(run):
             # The members only had to be started, so no step has recorded a first write.
             changes = [change.at for change in run.states if run.surveyed_at < change.at < run.last]
             periods.append(between(run.surveyed_at, min(changes)) if changes else None)

@@ -34,7 +34,8 @@ def list_faults(report: Report) -> Iterator[tuple[str, str]]:
     for host, record in first.items():
         state = record.state if record.responds else "unreachable"
         words = [word for word in (_STATES.get(state), _DATA.get(record.data)) if word]
-        if words and host in members:
+        is_healthy = state == "serving" and record.data not in ("damaged", "other-history")
+        if words and host in members and not is_healthy:
             yield host, f"{', '.join(words)}."
 
 

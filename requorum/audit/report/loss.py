@@ -1,7 +1,7 @@
 """Add up the data loss of a recovery's runs, and give it a headline of a few words. No I/O.
 
-Invariant: the headline is "None" only if every run that has acted has established that. No later run takes a loss back,
-but one that has compared the returned voters can settle a doubt about them.
+Invariant: a headline begins with "None", "Possible" or "Certain". It is "None" only if every run that has acted has
+established that. No later run takes a loss back, but one that has compared the returned voters can settle a doubt about them.
 """
 
 from collections.abc import Iterable, Sequence
@@ -12,16 +12,12 @@ from requorum.audit.journal.records import AssessedLoss, KeysDiscarded, LossExte
 from requorum.audit.report.discarded import describe_counts, merge_alike
 from requorum.audit.report.model import Report
 from requorum.audit.report.recovery import RESTORE, Recovery
+from requorum.audit.report.terms import KEPT
 from requorum.common.text import plural
 from requorum.common.wording import lines
 
 _LABEL = "Data loss"
-_HEADLINES: dict[LossExtent, str] = {
-    "none": "None",
-    "unknown": "Unknown",
-    "some": "Some writes",
-    "since-snapshot": "Writes since the snapshot",
-}
+_EXTENTS: tuple[LossExtent, ...] = ("none", "unknown", "some", "since-snapshot")
 """Each extent outweighs those before it."""
 _UNSEEN_RUN = AssessedLoss("unknown", ("See the first run's report.",), has_unread_writes=True)
 
@@ -38,6 +34,13 @@ class StatedLoss:
     """The longest list of discarded keys. Those of several hosts may overlap, so they are not added."""
     learnt: str = ""
     """Why this differs from what the operator has confirmed, in a sentence. `detail` includes it."""
+    kept: str = ""
+    """What is not lost although the headline names a period, in a sentence. `detail` includes it."""
+
+    @property
+    def brief(self) -> str:
+        """What the terminal shows of it."""
+        return " ".join(filter(None, (f"{self.headline}.", self.kept, self.learnt)))
 
     @property
     def is_none(self) -> bool:
@@ -70,12 +73,11 @@ def assess_loss(report: Report, recovery: Recovery) -> StatedLoss | None:
     counted = [record for record in lists if record.has_loss]
     learnt = _describe_learnt(confirmed, lists, is_settled=is_settled)
     if not counted:
-        headline = period.headline if period and total.extent == "unknown" else _HEADLINES[total.extent]
         if total.extent == "some" and total.expected_keys:  # The run has ended before its lists, or has none.
             total = replace(total, has_unread_writes=True)
-            headline = f"{plural(total.expected_keys, 'key', grouped=True)} or more"
-        detail = lines(learnt, *total.reasons, *total.forecasts)
-        return StatedLoss(label, _add_v2_keys(headline, total), detail, total, learnt=learnt)
+        kept = KEPT if period and total.extent == "unknown" else ""
+        detail = lines(learnt, kept, *total.reasons, *total.forecasts)
+        return StatedLoss(label, _name_uncounted(total), detail, total, learnt=learnt, kept=kept)
 
     longest = max(counted, key=lambda record: (record.lost_keys, len(record.users) + len(record.roles)))
     lacks_data = any(not survey.record.reached or survey.record.data == "gone" for survey in report.hosts)
@@ -87,15 +89,33 @@ def assess_loss(report: Report, recovery: Recovery) -> StatedLoss | None:
         headline += " or more"
     # The headline of the period has given way to the counts, and the reasons refer to it.
     is_period_unsaid = period and not any(period.headline in reason for reason in total.reasons)
-    timed = f"{period.headline}." if period and is_period_unsaid else ""
+    timed = f"{period.statement}." if period and is_period_unsaid else ""
     detail = lines(learnt, describe_counts("The old data", longest), timed, *total.reasons)
-    return StatedLoss(label, _add_v2_keys(headline, total), detail, total, longest, learnt)
+    if total.v2_keys:
+        headline += f", and {_name_v2_keys(total)}"
+    return StatedLoss(label, f"Certain: {headline}", detail, total, longest, learnt)
 
 
-def _add_v2_keys(headline: str, total: AssessedLoss) -> str:
+def _name_uncounted(total: AssessedLoss) -> str:
+    """Return the headline of a loss for which no run has listed any key."""
+    if total.extent == "since-snapshot":
+        what = "writes since the snapshot"
+    elif total.extent == "some":
+        what = f"{plural(total.expected_keys, 'key', grouped=True)} or more" if total.expected_keys else "some writes"
+    elif total.period and total.extent == "unknown":
+        statement = total.period.statement
+        what = statement[0].lower() + statement[1:]
+    else:
+        return total.certainty
     if not total.v2_keys:
-        return headline
-    return f"{headline}, and {plural(total.v2_keys, 'v2 key', grouped=True)}"
+        return f"{total.certainty}: {what}"
+    if total.has_later_writes:
+        return f"Certain: {what}, and {_name_v2_keys(total)}"
+    return f"Certain: {_name_v2_keys(total)}, and possibly {what}"
+
+
+def _name_v2_keys(total: AssessedLoss) -> str:
+    return plural(total.v2_keys, "v2 key", grouped=True)
 
 
 def _find_period(losses: Sequence[AssessedLoss]) -> LossPeriod | None:
@@ -202,7 +222,7 @@ def _add_up(losses: Sequence[AssessedLoss]) -> AssessedLoss:
     explaining = [loss for loss in losses if loss.extent != "none"] or losses[:1]
     unread = _unite(loss.unread for loss in losses)
     return AssessedLoss(
-        extent=max((loss.extent for loss in losses), key=list(_HEADLINES).index),
+        extent=max((loss.extent for loss in losses), key=_EXTENTS.index),
         reasons=_unite(loss.reasons for loss in explaining),
         forecasts=_unite(loss.forecasts for loss in explaining),
         read=tuple(name for name in _unite(loss.read for loss in losses) if name not in unread),
@@ -210,6 +230,7 @@ def _add_up(losses: Sequence[AssessedLoss]) -> AssessedLoss:
         has_unread_writes=any(loss.has_unread_writes for loss in losses),
         expected_keys=max(loss.expected_keys for loss in losses),
         v2_keys=max(loss.v2_keys for loss in losses),
+        has_later_writes=any(loss.has_later_writes or loss.extent == "some" for loss in losses),
     )
 
 

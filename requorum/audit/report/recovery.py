@@ -130,7 +130,8 @@ def _starts_new_cluster(run: RunOutline) -> bool:
 
 
 def _has_no_quorum(run: RunOutline) -> bool:
-    return run.verdict == "lost" or (_starts_new_cluster(run) and not found_quorum(run))
+    """Return whether the survey has observed an outage. Members can serve although the verdict is `lost`."""
+    return _starts_new_cluster(run) and not found_quorum(run)
 
 
 def _stopped_by_run(run: RunOutline) -> str:
@@ -191,7 +192,7 @@ def _outages(runs: Sequence[RunOutline]) -> Iterator[Outage]:
             current = Outage(stopped, stopped, stopped, is_intended=True)
         elif previous_end and was_writable:
             yield from _list_relapses(run)
-        elif current is None and (_has_no_quorum(run) or run.writable_at):
+        elif current is None and (_has_no_quorum(run) or (run.writable_at and not was_writable)):
             # A host whose clock is ahead can report a time after the survey.
             is_plausible = previous_end < run.leader_lost_at < run.surveyed_at
             current = Outage(run.leader_lost_at if is_plausible else run.surveyed_at, run.surveyed_at, run.surveyed_at)

@@ -56,6 +56,9 @@ MEMBER_CHANGE_NAME = "members"
 """The name under which markers and journals record a planned change of the members."""
 TRIAL = Terms("trial", "TRIED", confirmed="trial")
 
+KEPT = "Whatever the surviving data had is kept."
+"""Follows a period in which writes may be missing."""
+
 BY_HAND = "By hand, if etcd is a systemd service with its settings in an environment file and no separate WAL directory"
 """Introduces a step's commands. They are no record of the run, and fit no other deployment."""
 _VARIABLES = {

@@ -87,7 +87,7 @@ def _consequences(run: BaseRun) -> list[Item]:
 def _binding_consequences(run: BaseRun) -> list[Item]:
     loss = run.current_diagnosis.possible_loss
     items = [item for item in _consequences(run) if item[0] not in NOT_BINDING]
-    return [(DATA_LOSS, loss.untimed) if item == (DATA_LOSS, str(loss)) else item for item in items]
+    return [(DATA_LOSS, loss.untimed) if item == (DATA_LOSS, loss.statement) else item for item in items]
 
 
 def _items(run: BaseRun) -> Iterator[Item]:

@@ -47,7 +47,7 @@ class Ending:
     total: Tally
     final: Diagnosis | None = None
     stated_loss: str = ""
-    """The headline of the loss in the reports."""
+    """The loss that the reports state, in short."""
     notes: Sequence[str] = ()
     """The notes of a check or a plan, ready to print."""
     evidence: Sequence[str] = ()
@@ -201,6 +201,8 @@ def _describe_members(ended: Ended, final: Diagnosis | None) -> str:
         return "" if is_in_answer else f"{len(ended.healthy)} of {len(ended.healthy) + len(ended.missing)} healthy"
     if final.reported_verdict is Verdict.DEGRADED:
         return ""
+    if final.serving:
+        return f"{', '.join(final.serving)} can serve reads, but the run has not verified the cluster"
     return "no quorum" if final.verdict is Verdict.LOST or final.down else ""
 
 
@@ -211,7 +213,7 @@ def _describe_recovery(ending: Ending, names: HostNames) -> list[str]:
     if (bump := ending.run.bump) and (bump.amount or ending.is_verbose):
         lines.append(labelled("revision", bump.result))
     if ending.stated_loss:
-        lines.append(labelled("data loss", f"{ending.stated_loss}."))
+        lines.append(labelled("data loss", ending.stated_loss))
     return lines
 
 

@@ -14,15 +14,11 @@ import pytest
 from requorum.cli import main
 from requorum.etcd.api.responses import Member
 from requorum.etcd.storage.protobuf import encode_field
-from requorum.hosts.diagnosis.verdict.result import HostDiagnosis
-from requorum.hosts.recovery import upgrade as on_hosts
-from requorum.hosts.recovery.run import Run
 from requorum.offline.salvage.rescue.bolt_writer import write_database
 from requorum.remote import Result
 from requorum.run.upgrade import ServingMember, UpgradeFindings, examine_upgrade
-from requorum.run.verdict import Verdict
 from requorum.statefulset.access.pod_files import MemberContainer
-from tests.unit.builders import conf, facts, machine, member, name, node, peer
+from tests.unit.builders import member, node, peer
 from tests.unit.etcd.wal_writer import FIRST, Writer, field
 from tests.unit.run.local_files import LocalFiles
 
@@ -205,18 +201,3 @@ def test_a_pod_is_read_through_its_own_shell(tmp_path: Path) -> None:
 
 def test_a_member_that_does_not_serve_is_not_called_clean() -> None:
     assert "etcd-1" in examine_upgrade({"etcd-1": None}).unknown
-
-
-@pytest.mark.parametrize(("joiners", "is_listed"), [((name(1),), True), ((), False)])
-def test_a_recovery_with_joins_lists_what_it_has_left(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, joiners: tuple[str, ...], is_listed: bool
-) -> None:
-    write_files(tmp_path, (member(0), member(1, learner=True)))
-    run = Run.__new__(Run)
-    run.remotes = {name(0): LocalFiles()}
-    monkeypatch.setattr(on_hosts, "current_step", lambda: SimpleNamespace(run=run))
-    monkeypatch.setattr(on_hosts, "EtcdMember", lambda *_: SimpleNamespace(members=SimpleNamespace(members=TWO)))
-    survivor = replace(facts(0), conf=conf(0, ETCD_DATA_DIR=str(tmp_path)), machine=machine(0, etcd_version="3.5.16"))
-    diagnosis = HostDiagnosis(Verdict.LOST, proof=(), survivor=name(0), joiners=joiners)
-    notes = on_hosts.upgrade_notes(diagnosis, [survivor])
-    assert [f"{node(1):x}" in note and "3.5.32" in note for note in notes] == [True] * is_listed

@@ -198,6 +198,8 @@ def _weigh_losses(
     is_accepted = inventory.consent.allows(LossKind.REBUILD)
     if not losses and (not in_replay or is_accepted):
         return replace(roles, possible_loss=_usual_loss(hosts, snapshot))
+    losing = [facts for facts in holders if losses_by_host[facts.name]]
+    replaces_cluster = not snapshot.replayed and any(_is_other_cluster(facts, snapshot) for facts in losing)
     if is_accepted:
         # The loss has no revisions: it is compared with what the operator confirmed, and clients may still be writing.
         names = ", ".join(name for name, texts in losses_by_host.items() if texts)
@@ -208,13 +210,19 @@ def _weigh_losses(
         later = lines(*in_replay) or f"Any write after revision {snapshot.revision} is lost."
         known = lines(later if snapshot.replayed else _SINCE_SNAPSHOT, accepted)
         loss = Loss(known, extent="unknown" if snapshot.replayed else "since-snapshot")
+        if not snapshot.replayed:
+            is_ahead = any(_revision_of(facts) > snapshot.revision for facts in losing)
+            loss = replace(loss, replaces_cluster=replaces_cluster, has_lost_writes=is_ahead)
         loss = loss.with_v2(_describe_v2_loss(hosts, snapshot), snapshot.v2_keys)
         return replace(roles, proof=(*roles.proof, *losses), possible_loss=loss)
     if snapshot.replayed:
         return refusal(_replay_loss_problem(snapshot, [*in_replay, *losses]), proof=roles.proof)
     is_healthy = any(facts.api.is_healthy and losses_by_host[facts.name] for facts in holders)
     headline = "The cluster has quorum." if is_healthy else "Some hosts have data that the snapshot may lack."
-    summary = lines(f"{headline} A restore would lose every write after revision {snapshot.revision}.", *losses)
+    effect = f"lose every write after revision {snapshot.revision}"
+    if replaces_cluster:
+        effect = "replace all of the cluster's keys with those of the snapshot"
+    summary = lines(f"{headline} A restore would {effect}.", *losses)
     accept = flags_for(LossKind.REBUILD)
     is_begun = roles.restore is not None and bool(roles.restore.token)
     remedy = lines(
@@ -227,6 +235,24 @@ def _weigh_losses(
     problem = Problem("restore-would-lose-data", "", summary, remedy, recommended, Evidence.OPERATOR_REQUEST)
     problem = problem.offering(accept, f"To give it up, {rerun_with(accept)}. The data is then moved aside.")
     return refusal(problem, proof=roles.proof)
+
+
+def _is_other_cluster(facts: HostFacts, snapshot: Snapshot) -> bool:
+    """Return whether a host's data is known not to continue the snapshot, so that their revisions say nothing."""
+    if facts.matches_snapshot is not None:
+        return not facts.matches_snapshot
+    if facts.api.is_healthy and _revision_of(facts) < snapshot.revision:
+        return True
+    listed = facts.api.members.members if facts.api.members else ()
+    member_ids = {member.id for member in (*listed, *(facts.data.members if facts.data else ()))}
+    return bool(member_ids and snapshot.member_ids) and member_ids.isdisjoint(snapshot.member_ids)
+
+
+def _revision_of(facts: HostFacts) -> int:
+    """Return the revision of a member's data; 0 if it is unknown."""
+    if facts.api.is_healthy and facts.api.status:
+        return facts.api.status.revision
+    return (facts.data.revision or 0) if facts.data else 0
 
 
 def _usual_loss(hosts: Hosts, snapshot: Snapshot) -> Loss:
