@@ -15,7 +15,7 @@ from requorum.audit.journal.changes import ChangeReport, CommandReport
 from requorum.audit.report.account import account_of
 from requorum.audit.report.conclusion import conclude, rerun_command
 from requorum.audit.report.findings import describe_confirmation
-from requorum.audit.report.incident import find_new_clusters, list_runs
+from requorum.audit.report.incident import find_new_clusters, list_runs, order_by_work
 from requorum.audit.report.model import (
     AttachmentReport,
     Event,
@@ -27,6 +27,7 @@ from requorum.audit.report.model import (
 )
 from requorum.audit.report.overview import key_facts
 from requorum.audit.report.performance import TICKS, draw_bars
+from requorum.audit.report.scripts import Scripts
 from requorum.audit.report.terms import BY_HAND, display_name, explain_variables
 from requorum.audit.report.timeline import timeline_of
 from requorum.common import text, times
@@ -51,16 +52,19 @@ def render_page(report: Report, *, is_sealed: bool = True) -> str:
     recovery = account.recovery
     is_outage_stated = "is_over" in account.answers and account.seconds_without_writes is not None
     incident = list_runs(report, recovery)
+    new_clusters = find_new_clusters(incident, recovery)
     return template.render(
         report=report,
         incident=incident,
-        new_clusters=find_new_clusters(incident, recovery),
+        detailed=order_by_work(incident, new_clusters),
+        new_clusters=new_clusters,
         recovery=recovery,
         facts=key_facts(report, recovery, is_outage_stated=is_outage_stated),
         timeline=timeline_of(report, recovery, account.loss.total.period if account.loss else None),
         account=account,
         conclusion=account.conclusion,
         is_sealed=is_sealed,
+        scripts=Scripts(),
     )
 
 
@@ -106,6 +110,7 @@ def _environment() -> Environment:
         group_events=_group_events,
         found_without_rollback=_found_without_rollback,
     )
+    environment.tests.update(diff=text.is_diff)
     environment.tests.update(short_diff=lambda shown: len(shown) <= text.DISPLAY_LIMIT and text.is_diff(shown))
     environment.globals.update(between=times.between, sync_ticks=TICKS)
     environment.globals.update(by_hand_heading=BY_HAND, explain_variables=explain_variables)

@@ -108,3 +108,14 @@ def find_new_clusters(runs: Sequence[IncidentRun], recovery: Recovery) -> list[N
         at = date_and_clock(outline.no_return_at if is_crossing else action.began)
         starts.append(NewCluster(run, action, f"{outline.operator} {deed} in run {run.number}, at {at}."))
     return starts
+
+
+def order_by_work(runs: Sequence[IncidentRun], new_clusters: Sequence[NewCluster]) -> list[IncidentRun]:
+    """Return the runs that have a journal: first those that began a new cluster, and last those that changed nothing."""
+    beginners = {new.run.number for new in new_clusters}
+
+    def rank(run: IncidentRun) -> tuple[bool, bool]:
+        has_changed = run.report is not None and bool(run.report.effective_changes)
+        return run.number not in beginners, not has_changed
+
+    return sorted((run for run in runs if run.report), key=rank)
