@@ -151,10 +151,10 @@ class Loss:
         """The text for the operator, whose first word says how certain the loss is."""
         text = str(self)
         assessed = self.assess(())
-        if assessed is None or text.startswith(("Possible. ", "Certain. ")):  # The latter are recalled.
+        if assessed is None:
             return text
-        if self.recalled and text.startswith("None. "):
-            return text
+        if self.recalled.startswith(("None. ", "Possible. ", "Certain. ")):
+            return self.recalled
         text = lines(self._describe_replacement(), text.removeprefix("None. ").removeprefix("Unknown. "))
         if assessed.period:
             text = text.replace(assessed.period.evidence, f"{KEPT} {assessed.period.evidence}", 1)

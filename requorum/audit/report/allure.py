@@ -8,6 +8,7 @@ produces the same files.
 import hashlib
 import json
 import uuid
+from collections import Counter
 from collections.abc import Iterable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
@@ -52,8 +53,13 @@ _STATUS: dict[Outcome, str] = {
     "deferred": Status.SKIPPED, "skipped": Status.SKIPPED, "not reached": Status.SKIPPED,
 }  # fmt: skip
 
+_STATUS_OF_TONE = {"good": Status.PASSED, "neutral": Status.PASSED, "warn": Status.UNKNOWN, "bad": Status.BROKEN}
+"""Allure gives `unknown` a colour of its own, but does not count it as a failure."""
+
 _CATEGORIES = (
     ("Needs attention", Status.BROKEN, "(?s)^NEEDS ATTENTION.*"),
+    ("To be noted", Status.UNKNOWN, "(?s)^NEEDS ATTENTION.*"),
+    ("Stopped an earlier attempt", Status.UNKNOWN, "(?s)^EARLIER ATTEMPT.*"),
     ("Blocked: an earlier step failed", Status.SKIPPED, "(?s)^BLOCKED.*"),
     ("Skipped: not evaluated", Status.SKIPPED, "(?s)^SKIPPED.*"),
     ("Not reached", Status.SKIPPED, "(?s)^NOT REACHED.*"),
@@ -86,6 +92,8 @@ class _Writer:
     """The suite that has the run's stages."""
     folder: str = ""
     """Where an earlier run of the incident has its files; empty for the directory's own run."""
+    is_superseded: bool = False
+    """A later run has finished the work, so what stopped this one is no longer a failure."""
 
     def attachment(self, record: int, name: str, text: str) -> Attachment:
         """Write the full text to a file named after its record, and return the reference to it."""
@@ -178,6 +186,13 @@ class _Writer:
         result.status = _STATUS[step.outcome]
         result.start, result.stop = milliseconds(began), milliseconds(step.ended or self.last)
         result.statusDetails = _reason(step)
+        if self.is_superseded and result.status in (Status.FAILED, Status.BROKEN):
+            result.status = Status.UNKNOWN
+            result.name = visible(f"{title}: {step.outcome}")
+            reason = result.statusDetails.message if result.statusDetails else ""
+            result.statusDetails = StatusDetails(
+                message=f"EARLIER ATTEMPT: A later run has finished the work.\n{reason}"
+            )
         result.description = visible(_describe_step(step)) or None
         result.steps = [self.phase(phase) for phase in step.phases]
         self.add_events(result, step.events)
@@ -207,13 +222,10 @@ class _Writer:
         return result
 
     def answer(self, name: str, answer: Answer, start: int) -> TestResult:
-        """Return an answer as a suite of its own, because Allure's first page shows only the names of the suites.
-
-        An answer that needs attention is `broken`. With the status `unknown`, Allure 2 would still show 100 %.
-        """
+        """Return an answer as a suite of its own, because Allure's first page shows only the names of the suites."""
         title = f"{answer.label}: {answer.headline}"
         result = self._result(f"account[{name}]", title, [title], "", 0)
-        result.status = Status.BROKEN if answer.needs_attention else Status.PASSED
+        result.status = _STATUS_OF_TONE[answer.tone]
         prefix = "NEEDS ATTENTION: " if answer.needs_attention else ""
         result.statusDetails = StatusDetails(message=visible(f"{prefix}{answer}"))
         result.start = result.stop = start  # Allure sorts by start time
@@ -290,7 +302,7 @@ def _describe_incident(incident: Sequence[IncidentRun], account: Account) -> dic
     for run in incident:
         if run.fault:
             label = f"Evidence of run {run.number}"
-            answers[f"evidence_{run.number}"] = Answer(label, "Missing or damaged", run.fault, "warn")
+            answers[f"evidence_{run.number}"] = Answer(label, "Missing or damaged", run.fault, "bad")
     return answers
 
 
@@ -305,9 +317,12 @@ def _describe_run(account: Account, incident: Sequence[IncidentRun]) -> Answer:
 
 
 def _title(cluster: str, account: Account) -> str:
-    """Return the report's name: the outcome, and the loss and the tasks if there are any."""
+    """Return the report's name: the outcome, and the loss, the tasks and the unfinished runs if there are any."""
     answers = (account.answers.get(name) for name in ("data_loss", "left_to_do"))
     warnings = [f"{answer.label}: {answer.headline}" for answer in answers if answer and answer.needs_attention]
+    earlier = Counter(run.result for run in account.recovery.incident[:-1] if run.result not in ("", "recovered"))
+    if earlier:
+        warnings.append(f"Earlier runs: {', '.join(f'{count} {result}' for result, count in earlier.items())}")
     return ". ".join((f"{cluster}: {account.conclusion.title}", *warnings))
 
 
@@ -370,18 +385,18 @@ def write_results(report: Report, directory: Path) -> None:
         _write_steps(writer, report)
     else:
         for run in incident:
-            _write_suite(directory, cluster, run)
+            _write_suite(directory, cluster, run, is_superseded=not run.is_last and account.conclusion.tone != "bad")
     _write_run(directory, report, report.run, account, answers.values())
     categories = [{"name": n, "matchedStatuses": [s], "messageRegex": r} for n, s, r in _CATEGORIES]
     _write_json(directory / "categories.json", categories)
 
 
-def _write_suite(directory: Path, cluster: str, run: IncidentRun) -> None:
+def _write_suite(directory: Path, cluster: str, run: IncidentRun, *, is_superseded: bool) -> None:
     """Write the results of one of several runs."""
     if run.report is None:
         return
     suite = f"Run {run.number} by {run.outline.operator}: {run.outline.result or 'outcome unknown'}"
-    writer = _Writer(directory, cluster, run.outline.run, run.report.last, suite, run.folder)
+    writer = _Writer(directory, cluster, run.outline.run, run.report.last, suite, run.folder, is_superseded)
     writer.result(writer.start(run, run.report))
     _write_steps(writer, run.report)
 

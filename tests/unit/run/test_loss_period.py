@@ -272,8 +272,8 @@ def test_long_period_is_stated_with_its_length_and_date() -> None:
     long, short = (find_missing_writes(own, [], now).period for now in (3 * 86_400 + 99, 99))
     assert long is not None
     assert short is not None
-    assert long.headline == "Up to 3 days of writes: those after about 1970-01-01 00:01:00 UTC, if there were any"
-    assert short.headline == "Writes after about 00:01:00 UTC, if there were any"
+    assert long.headline == "Up to 3 days of writes: those after about 1970-01-01 00:01:00 UTC may be missing"
+    assert short.headline == "Writes after about 00:01:00 UTC may be missing"
 
 
 FORCED = Loss("Every acknowledged write in the WAL of a is kept.", Unread.UNKNOWN, extent="none")

@@ -28,7 +28,7 @@ def test_every_account_has_the_same_loss(tmp_path: Path, first_host) -> None:
     run.journal.add(run.make_verdict_record(None, has_alarm=False))
     summary = summarize(build_report(list(Journal(run.journal.path).entries())))
     assert LOST in " ".join(confirmation_text(run).split())
-    assert summary["account"]["data_loss"]["headline"] == "Writes since the snapshot, and 3 v2 keys"
+    assert summary["account"]["data_loss"]["headline"] == "Certain: 3 v2 keys, and possibly writes since the snapshot"
     assert LOST in summary["account"]["data_loss"]["detail"]
     assert summary["loss"]["v2_keys"] == 3
 

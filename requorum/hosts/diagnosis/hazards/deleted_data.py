@@ -96,6 +96,9 @@ def find_deleted_data(survey: Survey) -> list[Problem]:
     reached = reached_hosts(survey)
     down = [facts for facts in reached if not facts.api.is_healthy]
     problems = _deleted(down, "This may be the newest data of the cluster.") or _unread_wals(down)
+    healthy = [facts for facts in reached if facts.api.is_healthy]
+    if all(map(_has_two_stores, healthy)):  # No member that serves has the data at its path.
+        problems += _deleted(healthy, "")
     for facts in filter(process_with_detached_files, reached):
         problems += check_can_be_ended(facts)
     return problems
@@ -148,9 +151,8 @@ def _deleted(hosts: Sequence[HostFacts], consequence: str) -> list[Problem]:
         process = process_with_detached_files(facts)
         if process is None:
             continue
-        unused = facts.unused_data
-        if unused and not unused.unwritten and _is_mount_at_fault(facts, process):
-            problems.append(_describe_two_stores(facts, process, unused))
+        if facts.unused_data and _has_two_stores(facts):
+            problems.append(_describe_two_stores(facts, process, facts.unused_data))
             continue
         summary = (
             f"The data directory was deleted, moved or replaced while etcd (process {process.pid}) was running. "
@@ -159,6 +161,14 @@ def _deleted(hosts: Sequence[HostFacts], consequence: str) -> list[Problem]:
         remedy = lines("Do not stop or restart etcd or the host.", _remedy(facts, process))
         problems.append(Problem("data-dir-deleted", facts.name, summary, remedy))
     return problems
+
+
+def _has_two_stores(facts: HostFacts) -> bool:
+    """Return whether a mount has separated etcd from the data at its path, which has writes of its own."""
+    process = process_with_detached_files(facts)
+    if process is None or not _is_mount_at_fault(facts, process):
+        return False
+    return facts.unused_data is not None and not facts.unused_data.unwritten
 
 
 def _describe_two_stores(facts: HostFacts, process: Process, unused: DataDir) -> Problem:
@@ -176,9 +186,9 @@ def _describe_two_stores(facts: HostFacts, process: Process, unused: DataDir) ->
         summary += " Either may be the one that clients need."
     remedy = lines(
         "Leave the mounts as they are, and first save any key that you need from the running etcd.",
-        f"To continue with the data in {directory}, then stop etcd on every host that has this problem:",
+        f"To continue with the data in {directory}, stop etcd on every host that has this problem:",
         command(facts.advisor.keep_stopped_command(facts)),
-        f"{invocation.name('recovery')} starts it again. The other files stay on their file system.",
+        "The files that it has used stay where they are. The next plan shows how it is started again.",
     )
     return Problem("data-dir-deleted", facts.name, summary, remedy)
 

@@ -68,7 +68,7 @@ def test_the_three_reports_agree(tmp_path: Path, run: str) -> None:
         assert words(f"{label} = {headline}. {detail}") in environment
         result = results[f"account[{name}]"]
         assert result["titlePath"] == [result["name"]] == [f"{label}: {headline}"]
-        assert result["status"] == ("broken" if answer["needs_attention"] else "passed")
+        assert (result["status"] in ("broken", "unknown")) == answer["needs_attention"]
 
     steps = [result for name, result in results.items() if not name.startswith(("account[", "survey["))]
     assert len(steps) == sum(summary["steps"].values())
@@ -84,12 +84,12 @@ def test_the_three_reports_agree(tmp_path: Path, run: str) -> None:
     assert results["account[run]"]["stop"] - began == pytest.approx(summary["seconds"] * 1000, abs=1)
 
 
-def test_allure_does_not_show_a_possible_loss_as_a_full_success(tmp_path: Path) -> None:
+def test_allure_shows_a_possible_loss_without_failing_the_run(tmp_path: Path) -> None:
     recoveries.write_run(tmp_path, recoveries.FIRST, recoveries.survey(), recoveries.forced(), recoveries.recovered())
     tmp_path /= recoveries.FIRST
     write_all(tmp_path)
     loss = read_results(tmp_path)["account[data_loss]"]
-    assert (loss["name"], loss["status"]) == ("Data loss: Unknown", "broken")
+    assert (loss["name"], loss["status"]) == ("Data loss: Possible", "unknown")
     assert "Data loss: Unknown" in json.loads((tmp_path / "allure-results/executor.json").read_bytes())["reportName"]
     first = (tmp_path / "allure-results/environment.properties").read_text().splitlines()[:4]
     assert [line.partition(" = ")[0] for line in first] == [
@@ -104,14 +104,14 @@ def test_allure_does_not_show_a_possible_loss_as_a_full_success(tmp_path: Path) 
     ("loss", "headline"),
     [
         (NO_LOSS, "None"),
-        (replace(NO_LOSS, uninspected=("b",)), "Unknown"),
-        (replace(NO_LOSS, has_replaced_writes=True), "Unknown"),
-        (replace(NO_LOSS, other_histories="The writes of b are lost."), "Unknown"),
-        (replace(NO_LOSS, earlier=("The writes of an earlier survivor are lost.",)), "Unknown"),
-        (replace(NO_LOSS, left_out=("b",)), "Unknown"),
-        (Loss(unread=Unread.UNKNOWN), "Unknown"),
-        (SINCE_FORCED, "Unknown"),
-        (JOIN_ROLLBACK_LOSS, "Unknown"),
+        (replace(NO_LOSS, uninspected=("b",)), "Possible"),
+        (replace(NO_LOSS, has_replaced_writes=True), "Possible"),
+        (replace(NO_LOSS, other_histories="The writes of b are lost."), "Possible"),
+        (replace(NO_LOSS, earlier=("The writes of an earlier survivor are lost.",)), "Possible"),
+        (replace(NO_LOSS, left_out=("b",)), "Possible"),
+        (Loss(unread=Unread.UNKNOWN), "Possible"),
+        (SINCE_FORCED, "Possible"),
+        (JOIN_ROLLBACK_LOSS, "Possible"),
     ],
 )
 def test_the_headline_is_none_only_if_nothing_can_be_lost(tmp_path: Path, loss: Loss, headline: str) -> None:
@@ -120,7 +120,9 @@ def test_the_headline_is_none_only_if_nothing_can_be_lost(tmp_path: Path, loss: 
     assert loss.assess(()).extent == headline.lower()
 
 
-@pytest.mark.parametrize(("unread", "headline"), [(Unread.ALL_READ, "12 keys"), (Unread.UNKNOWN, "12 keys or more")])
+@pytest.mark.parametrize(
+    ("unread", "headline"), [(Unread.ALL_READ, "Certain: 12 keys"), (Unread.UNKNOWN, "Certain: 12 keys or more")]
+)
 def test_discarded_keys_are_counted(tmp_path: Path, unread: Unread, headline: str) -> None:
     def change(record):
         record = with_fields("host", reached=True)(record)
@@ -146,7 +148,7 @@ def test_the_list_of_discarded_keys_has_the_count_from_before(tmp_path: Path) ->
 
 def test_a_missing_member_and_a_manual_task_need_attention(tmp_path: Path) -> None:
     write(tmp_path, changing=with_fields("ended", missing=("b",), by_hand=("Restart the API server on b.",)))
-    flagged = {result["name"] for result in read_results(tmp_path).values() if result["status"] == "broken"}
+    flagged = {result["name"] for result in read_results(tmp_path).values() if result["status"] == "unknown"}
     assert {"Is it over: Yes, without 1 member", "Left to do: 1 task"} <= flagged
 
 
@@ -245,10 +247,10 @@ def test_every_printed_page_has_the_runs_name_as_text_and_a_number(tmp_path: Pat
 @pytest.mark.parametrize(
     ("first", "has_forced", "second", "headline"),
     [
-        (UNREAD, True, stating(LOSSLESS), "Unknown"),
+        (UNREAD, True, stating(LOSSLESS), "Possible"),
         (UNREAD, False, stating(LOSSLESS), "None"),
         (LOSSLESS, True, stating(SINCE_FORCED, "unfinished"), "None"),
-        (LOSSLESS, True, stating(replace(SINCE_FORCED, has_replaced_writes=True), "unfinished"), "Unknown"),
+        (LOSSLESS, True, stating(replace(SINCE_FORCED, has_replaced_writes=True), "unfinished"), "Possible"),
     ],
 )
 def test_the_losses_of_two_runs_add_up(tmp_path: Path, first, has_forced, second, headline) -> None:
@@ -268,12 +270,12 @@ def test_a_later_run_keeps_the_counts(tmp_path: Path) -> None:
     ("first", "returned", "lost_keys", "headline"),
     [
         (FORCED, (2, 3), 0, "None"),
-        (FORCED, (2, 3), 4, "4 keys"),
-        (FORCED, (2,), 0, "Unknown"),
-        (FORCED, (2,), 4, "4 keys or more"),
-        (FORCED, (2, 9), 0, "Unknown"),
-        (replace(FORCED, has_replaced_writes=True), (2, 3), 0, "Unknown"),
-        (UNREAD, (2, 3), 0, "Unknown"),
+        (FORCED, (2, 3), 4, "Certain: 4 keys"),
+        (FORCED, (2,), 0, "Possible"),
+        (FORCED, (2,), 4, "Certain: 4 keys or more"),
+        (FORCED, (2, 9), 0, "Possible"),
+        (replace(FORCED, has_replaced_writes=True), (2, 3), 0, "Possible"),
+        (UNREAD, (2, 3), 0, "Possible"),
     ],
 )
 def test_returned_voters_settle_the_loss_once_the_rest_is_no_quorum(tmp_path, first, returned, lost_keys, headline):
@@ -283,10 +285,10 @@ def test_returned_voters_settle_the_loss_once_the_rest_is_no_quorum(tmp_path, fi
         recoveries.write_run(tmp_path, recoveries.SECOND, stating(SINCE_FORCED, "unfinished"), records)
     )
     assert account.loss.headline == headline
-    assert ("h2, h3" in account.loss.learnt) == (headline in ("None", "4 keys"))
+    assert ("h2, h3" in account.loss.learnt) == (headline in ("None", "Certain: 4 keys"))
 
 
-@pytest.mark.parametrize(("unread", "headline"), [(("b",), "None"), (("b", "c"), "Unknown")])
+@pytest.mark.parametrize(("unread", "headline"), [(("b",), "None"), (("b", "c"), "Possible")])
 def test_a_resumed_removal_remembers_that_the_member_had_nothing_more(tmp_path: Path, unread, headline) -> None:
     first = replace(NO_LOSS, uninspected=("b",), why_complete="Any words.")
     answers_of(tmp_path, stating(first, "degraded"), recoveries.step("test_fence", 1))
@@ -295,13 +297,14 @@ def test_a_resumed_removal_remembers_that_the_member_had_nothing_more(tmp_path: 
 
 
 @pytest.mark.parametrize(
-    ("part", "headline"), [({"lost_keys": 3}, "3 keys or more"), ({"given_up": ("-",)}, "Some writes")]
+    ("part", "headline"),
+    [({"lost_keys": 3}, "Certain: 3 keys or more"), ({"given_up": ("-",)}, "Certain: some writes")],
 )
 def test_a_run_without_lists_states_the_loss_that_it_has_foreseen(tmp_path: Path, part, headline) -> None:
     assert answers_of(tmp_path, stating(replace(UNREAD, **part)), recoveries.forced())["data_loss"].headline == headline
 
 
-@pytest.mark.parametrize(("is_altered", "headline"), [(True, "None"), (False, "4 keys")])
+@pytest.mark.parametrize(("is_altered", "headline"), [(True, "None"), (False, "Certain: 4 keys")])
 def test_a_result_that_contradicts_the_confirmation_says_why(tmp_path: Path, is_altered, headline) -> None:
     listed = KeysDiscarded(("b",), changed_count=4, is_altered=is_altered)
     loss = account_of(
@@ -336,7 +339,7 @@ def test_a_task_is_open_until_its_step_passes_without_it(tmp_path: Path, second,
 
 
 @pytest.mark.parametrize("loss", [LOSSLESS, Loss(why_none="Any words.", is_salvaged=True)])
-@pytest.mark.parametrize(("lost_keys", "headline"), [(0, "None"), (1, "1 key or more")])
+@pytest.mark.parametrize(("lost_keys", "headline"), [(0, "None"), (1, "Certain: 1 key or more")])
 def test_only_a_listed_loss_refutes_what_all_files_have_shown(tmp_path: Path, loss, lost_keys, headline) -> None:
     listed = KeysDiscarded(("b",), only_count=lost_keys, doubt="It is torn.")
     assert answers_of(tmp_path, stating(loss, "restore"), [(0, listed)])["data_loss"].headline == headline
@@ -344,12 +347,12 @@ def test_only_a_listed_loss_refutes_what_all_files_have_shown(tmp_path: Path, lo
 
 def test_a_doubt_about_the_old_data_is_the_reason_for_unknown(tmp_path: Path) -> None:
     answers = answers_of(tmp_path, stating(NO_LOSS, "restore"), [(0, KeysDiscarded(("b",), doubt="It is torn."))])
-    assert str(answers["data_loss"]) == "Unknown. Some old data was not fully compared. It is torn."
+    assert str(answers["data_loss"]) == "Possible. Some old data was not fully compared. It is torn."
 
 
 def test_the_loss_of_a_restore_is_not_unknown(tmp_path: Path) -> None:
     answers = answers_of(tmp_path, stating(Loss("Any words.", extent="since-snapshot"), "restore"))
-    assert answers["data_loss"].headline == "Writes since the snapshot"
+    assert answers["data_loss"].headline == "Possible: writes since the snapshot"
 
 
 def test_a_renewal_is_no_unfinished_recovery(tmp_path: Path) -> None:

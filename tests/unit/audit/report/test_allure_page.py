@@ -88,7 +88,7 @@ def test_the_page_shows_the_steps_in_order_and_uses_no_network(
         ]
         broken = page.get_by_test_id("tree-leaf-status-broken").count()
     assert [title.rpartition(" [")[0] for title in titles] == [step.name for step in steps]
-    assert broken == 1 + sum(answer.needs_attention for answer in answers)
+    assert broken == 1 + sum(answer.tone == "bad" for answer in answers)
     assert [url for url in requests if not url.startswith(("data:", "blob:"))] == [(tmp_path / "alone.html").as_uri()]
     assert errors == [], "a request that the page's policy blocks is reported here"
 

@@ -111,7 +111,7 @@ def test_allure_takes_no_step_for_a_retry_of_another(reports: Path) -> None:
         assert len({result[identity] for result in results}) == len(results)
     fences = {result["titlePath"][0]: result["status"] for result in results if FENCE in result["fullName"]}
     assert fences == {
-        "Run 1 by zoe: failed": "failed",
+        "Run 1 by zoe: failed": "unknown",
         "Run 2 by anna: interrupted": "passed",
         "Run 3 by ben: recovered": "passed",
     }

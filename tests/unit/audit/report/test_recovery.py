@@ -77,7 +77,7 @@ def test_several_runs_are_one_recovery(tmp_path: Path) -> None:
     assert found[QUORUM].value == "about 10 min 22 s"
     assert found["Operators"].value == "anna\nben"
     assert found["Duration"].value == "6 h 00 min in 2 runs"
-    assert str(loss_of(report)) == "Unknown. Writes on the lost members are lost."
+    assert str(loss_of(report)) == "Possible. Writes on the lost members are lost."
     assert found[NO_RETURN].value == "Passed"
     assert found[NO_RETURN].detail.startswith("2026-11-23 02:41:20 UTC, in run 1 of 2")
     assert "Its journal is not in this directory." in page
@@ -131,7 +131,7 @@ def test_a_first_run_on_another_control_node_is_named(tmp_path: Path) -> None:
     report = write_run(tmp_path, SECOND, RESUMED, recovered(), operator="ben")
     found, page = facts(report), render_page(report)
     assert (found[QUORUM].value, found["Operators"].value) == ("unknown", "anna\nben")
-    assert str(loss_of(report)).startswith("Unknown. See the first run's report.")
+    assert str(loss_of(report)).startswith("Possible. See the first run's report.")
     assert found[NO_RETURN].detail == "The member list has changed. No journal here shows when."
     assert "Its directory was not on this control node." in page
     assert "/report.html" not in page
@@ -140,7 +140,7 @@ def test_a_first_run_on_another_control_node_is_named(tmp_path: Path) -> None:
 def test_a_resumed_run_of_the_first_release_claims_nothing_about_the_run_before_it(tmp_path: Path) -> None:
     report = write_run(tmp_path, SECOND, survey(SINGLE, "unfinished"), step("test_take_force_away"), recovered())
     found = facts(replace(report, earlier=()))
-    assert (found[QUORUM].value, loss_of(replace(report, earlier=())).headline) == ("unknown", "Unknown")
+    assert (found[QUORUM].value, loss_of(replace(report, earlier=())).headline) == ("unknown", "Possible")
     assert found[NO_RETURN].detail == "The member list has changed. No journal here shows when."
 
 

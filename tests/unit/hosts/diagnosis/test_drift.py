@@ -23,6 +23,7 @@ from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.facts.network.addresses import Move
 from requorum.hosts.facts.state import last_start
 from requorum.hosts.facts.state.ending import Ending
+from requorum.hosts.launchers.facts.process import OpenFile
 from requorum.hosts.survey.drift import read_drift
 from requorum.offline.backups.format import LocalFolder, config_archive
 from requorum.run.verdict import Verdict
@@ -220,3 +221,13 @@ def test_of_two_namesakes_only_the_one_without_data_is_asked_for_a_new_name() ->
     twin = replace(b.emptied(3), conf=b.conf(3, ETCD_NAME="m1"))
     hosts = [twin, b.healthy(0), b.healthy(1)]
     assert [problem.host for facts in hosts for problem in check_name_is_free(facts, hosts)] == [twin.name]
+
+
+def test_a_store_below_a_mount_is_not_preferred_to_the_data_on_that_mount() -> None:
+    hidden = (OpenFile(3, "/var/lib/etcd/member/snap/db (not seen from the host)"),)
+    alone = b.members(0)
+    facts = replace(b.healthy(0, alone), processes=(replace(b.process(), only_open=hidden),))
+    found = diagnose(b.inventory(1), b.survey(replace(facts, unused_data=b.data(0, alone, revision=900))))
+    assert codes(found) == [("data-dir-deleted", b.name(0))]
+    assert "other data, at revision 900" in found.problems[0].summary
+    assert "Restore that mount" not in advice(found)
