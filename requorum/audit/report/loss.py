@@ -86,7 +86,7 @@ def assess_loss(report: Report, recovery: Recovery) -> StatedLoss | None:
     counts = {"key": longest.lost_keys, "user": len(longest.users), "role": len(longest.roles)}
     headline = ", ".join(plural(count, noun, grouped=True) for noun, count in counts.items() if count)
     if total.has_unread_writes:
-        headline += " or more"
+        headline = f"at least {headline}"
     # The headline of the period has given way to the counts, and the reasons refer to it.
     is_period_unsaid = period and not any(period.headline in reason for reason in total.reasons)
     timed = f"{period.statement}." if period and is_period_unsaid else ""
@@ -101,7 +101,7 @@ def _name_uncounted(total: AssessedLoss) -> str:
     if total.extent == "since-snapshot":
         what = "writes since the snapshot"
     elif total.extent == "some":
-        what = f"{plural(total.expected_keys, 'key', grouped=True)} or more" if total.expected_keys else "some writes"
+        what = f"at least {plural(total.expected_keys, 'key', grouped=True)}" if total.expected_keys else "some writes"
     elif total.period and total.extent == "unknown":
         statement = total.period.statement
         what = statement[0].lower() + statement[1:]

@@ -56,3 +56,21 @@ def test_an_abort_moves_the_wal_back_to_its_own_directory(lab3: Lab) -> None:
     assert_outcome(done, exit=0, outcome="aborted", verdict="unfinished")
     assert tree(lab3, gone, "/var/lib/etcd", WAL_PARENT) == before
     assert_cluster_complete(lab3, writes, ["etcd-0", "etcd-1"])
+
+
+def test_a_wal_dir_that_was_set_without_moving_the_wal_is_undone_instead_of_forced(lab3: Lab) -> None:
+    writes = written(lab3)
+    edit = f"""set -e
+systemctl stop etcd
+sed -i 's/^ETCD_INITIAL_CLUSTER_STATE=.*/ETCD_INITIAL_CLUSTER_STATE=existing/' /etc/etcd/etcd.conf
+echo 'ETCD_WAL_DIR={WAL_PARENT}/wal' >> /etc/etcd/etcd.conf
+"""
+    in_parallel(lambda host: lab3.run(host, edit), lab3.hosts)
+    refused = run(lab3)
+    assert_outcome(refused, exit=6, outcome="refused", verdict="restartable")
+    assert f"ETCD_WAL_DIR was not set, and is now {WAL_PARENT}/wal" in refused.output
+    assert "--survivor" not in refused.output
+
+    in_parallel(lambda host: lab3.run(host, "sed -i /^ETCD_WAL_DIR=/d /etc/etcd/etcd.conf"), lab3.hosts)
+    assert_outcome(run(lab3), exit=0, outcome="recovered", verdict="restartable")
+    assert_cluster_complete(lab3, writes)

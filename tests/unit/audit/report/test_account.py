@@ -121,7 +121,7 @@ def test_the_headline_is_none_only_if_nothing_can_be_lost(tmp_path: Path, loss: 
 
 
 @pytest.mark.parametrize(
-    ("unread", "headline"), [(Unread.ALL_READ, "Certain: 12 keys"), (Unread.UNKNOWN, "Certain: 12 keys or more")]
+    ("unread", "headline"), [(Unread.ALL_READ, "Certain: 12 keys"), (Unread.UNKNOWN, "Certain: at least 12 keys")]
 )
 def test_discarded_keys_are_counted(tmp_path: Path, unread: Unread, headline: str) -> None:
     def change(record):
@@ -272,7 +272,7 @@ def test_a_later_run_keeps_the_counts(tmp_path: Path) -> None:
         (FORCED, (2, 3), 0, "None"),
         (FORCED, (2, 3), 4, "Certain: 4 keys"),
         (FORCED, (2,), 0, "Possible"),
-        (FORCED, (2,), 4, "Certain: 4 keys or more"),
+        (FORCED, (2,), 4, "Certain: at least 4 keys"),
         (FORCED, (2, 9), 0, "Possible"),
         (replace(FORCED, has_replaced_writes=True), (2, 3), 0, "Possible"),
         (UNREAD, (2, 3), 0, "Possible"),
@@ -298,7 +298,7 @@ def test_a_resumed_removal_remembers_that_the_member_had_nothing_more(tmp_path: 
 
 @pytest.mark.parametrize(
     ("part", "headline"),
-    [({"lost_keys": 3}, "Certain: 3 keys or more"), ({"given_up": ("-",)}, "Certain: some writes")],
+    [({"lost_keys": 3}, "Certain: at least 3 keys"), ({"given_up": ("-",)}, "Certain: some writes")],
 )
 def test_a_run_without_lists_states_the_loss_that_it_has_foreseen(tmp_path: Path, part, headline) -> None:
     assert answers_of(tmp_path, stating(replace(UNREAD, **part)), recoveries.forced())["data_loss"].headline == headline
@@ -339,7 +339,7 @@ def test_a_task_is_open_until_its_step_passes_without_it(tmp_path: Path, second,
 
 
 @pytest.mark.parametrize("loss", [LOSSLESS, Loss(why_none="Any words.", is_salvaged=True)])
-@pytest.mark.parametrize(("lost_keys", "headline"), [(0, "None"), (1, "Certain: 1 key or more")])
+@pytest.mark.parametrize(("lost_keys", "headline"), [(0, "None"), (1, "Certain: at least 1 key")])
 def test_only_a_listed_loss_refutes_what_all_files_have_shown(tmp_path: Path, loss, lost_keys, headline) -> None:
     listed = KeysDiscarded(("b",), only_count=lost_keys, doubt="It is torn.")
     assert answers_of(tmp_path, stating(loss, "restore"), [(0, listed)])["data_loss"].headline == headline

@@ -57,7 +57,7 @@ def test_counted_keys_take_the_headline_and_the_period_stays(tmp_path: Path) -> 
         recoveries.write_run(tmp_path, recoveries.FIRST, stating(TIMED), recoveries.forced(), counted)
     ).loss
     assert loss is not None
-    assert (loss.headline, loss.total.period) == ("Certain: 2 keys or more", PERIOD)
+    assert (loss.headline, loss.total.period) == ("Certain: at least 2 keys", PERIOD)
     assert f"{PERIOD.headline}.\n{PERIOD.evidence}" in loss.detail
 
 
