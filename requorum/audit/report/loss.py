@@ -40,7 +40,8 @@ class StatedLoss:
     @property
     def brief(self) -> str:
         """What the terminal shows of it."""
-        return " ".join(filter(None, (f"{self.headline}.", self.kept, self.learnt)))
+        pointer = "The report says why." if self.headline == "Possible" else ""
+        return " ".join(filter(None, (f"{self.headline}.", self.kept, self.learnt or pointer)))
 
     @property
     def is_none(self) -> bool:

@@ -68,8 +68,8 @@ echo 'ETCD_WAL_DIR={WAL_PARENT}/wal' >> /etc/etcd/etcd.conf
     in_parallel(lambda host: lab3.run(host, edit), lab3.hosts)
     refused = run(lab3)
     assert_outcome(refused, exit=6, outcome="refused", verdict="restartable")
-    assert f"ETCD_WAL_DIR was not set, and is now {WAL_PARENT}/wal" in refused.output
-    assert "--survivor" not in refused.output
+    assert f"ETCD_WAL_DIR was not set, and is now {WAL_PARENT}/wal" in refused.flat
+    assert "--survivor" not in refused.flat
 
     in_parallel(lambda host: lab3.run(host, "sed -i /^ETCD_WAL_DIR=/d /etc/etcd/etcd.conf"), lab3.hosts)
     assert_outcome(run(lab3), exit=0, outcome="recovered", verdict="restartable")

@@ -11,7 +11,7 @@ from typing import Any
 
 from requorum.hosts.facts.machine.nearby_data import NEARBY
 from requorum.hosts.facts.marker import UNFORCE_REPAIR, Marker
-from requorum.hosts.facts.state import ending, service_log
+from requorum.hosts.facts.state import ending, last_start, service_log
 from requorum.hosts.plugin import early_changes
 from requorum.hosts.recovery.roles import Role
 from requorum.hosts.recovery.run import Run
@@ -242,7 +242,7 @@ class FakeRemote:
             return _join(["0", *([f"{now} {self._member.last_words}"] if self._member.state is State.FAILING else [])])
         if script == service_log.CONTACT_COMMAND:
             return _join(self._member.log)
-        if script in (service_log.ERRORS_COMMAND, ending.COMMAND):
+        if script in (service_log.ERRORS_COMMAND, ending.COMMAND) or script.startswith(last_start.TITLE):
             return ""  # The log says nothing else.
         if heading == "#: list the running etcd processes":
             return _join([*self._read_process(), "--- and ---", "094B 094C" if self._member.is_running else ""])

@@ -12,6 +12,7 @@ from requorum.hosts.facts.state.service_log import LINES, sender_of
 from requorum.hosts.launchers.facts.runtime import LOG
 from requorum.offline.logs.errors import timed_lines
 
+TITLE = "#: read the last start after which etcd served"
 _BEGINNING = re.compile(r'"Running: "|etcd Version: ')
 
 
@@ -31,7 +32,7 @@ class LastStart:
 def command(paths: Iterable[str]) -> str:
     """Return the command for a member with these files. Its output has secrets, and must not be recorded."""
     return (
-        f"#: read the last start after which etcd served\n{LOG}"
+        f"{TITLE}\n{LOG}"
         + shell_script("hosts/facts/state/last_start.sh")
         + call("print_last_start", str(LINES), READY, start_log.SERVICE_LOG_LINES, *paths)
     )

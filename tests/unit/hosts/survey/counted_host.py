@@ -8,7 +8,7 @@ from pathlib import Path
 from requorum.etcd.storage import raft_snapshot
 from requorum.hosts.facts.host import FactName
 from requorum.hosts.facts.network import peers
-from requorum.hosts.facts.state import ending, service_log
+from requorum.hosts.facts.state import ending, last_start, service_log
 from requorum.remote import Output
 from tests.unit.etcd.units import CONF, VENDOR, unit
 from tests.unit.hosts.facts.fake_systemd_host import printed_files
@@ -61,7 +61,7 @@ class Counted(LocalShell):
         if script in (service_log.CONTACT_COMMAND, service_log.CRASH_COMMAND):
             self.meanwhile.append("crash" if script == service_log.CRASH_COMMAND else "leader loss")
             return super().run(script, seconds=seconds)
-        if "print_last_start" in script:
+        if script.startswith(last_start.TITLE):
             self.meanwhile.append("last start")
             return Said(0, "", "")
         if script == ending.COMMAND:

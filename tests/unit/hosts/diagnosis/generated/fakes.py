@@ -36,8 +36,7 @@ from requorum.hosts.facts.machine.activity import Activity
 from requorum.hosts.facts.machine.running import FailedUrl, RunningEtcd
 from requorum.hosts.facts.marker import Marker
 from requorum.hosts.facts.network.peers import Outcome
-from requorum.hosts.facts.state import ending
-from requorum.hosts.facts.state.last_start import LastStart
+from requorum.hosts.facts.state import ending, last_start
 from requorum.hosts.procedures.quota import facts as usage
 from requorum.hosts.procedures.quota import procedure as quota
 from requorum.hosts.procedures.restore.salvage.replayer import Replayer
@@ -101,7 +100,6 @@ def fake_hosts(world: World, markers: Mapping[str, Marker] | None = None) -> Ite
         (trial, "_try_copy", lambda _, facts: fake.try_copy(facts.name)),
         (locks, "lock_all_hosts", lambda _: None),
         (Surveyor, "contact", lambda _, facts: ()),
-        (Surveyor, "last_start", lambda _, facts: LastStart()),
         (
             histories,
             "have_common_record",
@@ -174,6 +172,8 @@ class FakeHosts:
         if command.startswith("ls ") and command.endswith("/wal"):
             first = 1 if host.blank_vote_term else self._first_index(host.disk)  # It began a new WAL when it rejoined.
             return Result(command, 0, f"{int(first > 1):016x}-{first - 1:016x}.wal\n", "", 0)
+        if command.startswith(last_start.TITLE):
+            return Result(command, 0, "", "", 0)
         if command == ending.COMMAND:
             return Result(command, 0, journals.show_ending(self._world, host, builders.machine(0).clock), "", 0)
         if command.startswith(ports.NAMES):
