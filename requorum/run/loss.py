@@ -16,6 +16,9 @@ from requorum.audit.report.terms import KEPT
 from requorum.common.text import plural
 from requorum.common.wording import lines
 
+SINCE_SNAPSHOT = "Every write since the snapshot was taken is lost."
+_REPLACED = "All keys of the present cluster are replaced. Whatever the snapshot lacks of them is lost."
+
 
 class Unread(Enum):
     """What is known about writes that no member whose data was read has."""
@@ -155,15 +158,14 @@ class Loss:
             return text
         if self.recalled.startswith(("None. ", "Possible. ", "Certain. ")):
             return self.recalled
-        text = lines(self._describe_replacement(), text.removeprefix("None. ").removeprefix("Unknown. "))
+        text = self._name_replacement(text.removeprefix("None. ").removeprefix("Unknown. "))
         if assessed.period:
             text = text.replace(assessed.period.evidence, f"{KEPT} {assessed.period.evidence}", 1)
         return f"{assessed.certainty}. {text}"
 
-    def _describe_replacement(self) -> str:
-        if not self.replaces_cluster:
-            return ""
-        return "All keys of the present cluster are replaced with those of the snapshot."
+    def _name_replacement(self, text: str) -> str:
+        """Return a text with the loss of a replaced cluster, to which the time of the snapshot means nothing."""
+        return text.replace(SINCE_SNAPSHOT, _REPLACED) if self.replaces_cluster else text
 
     @property
     def untimed(self) -> str:
@@ -204,7 +206,7 @@ class Loss:
         )
         return AssessedLoss(
             extent=self._find_extent(),
-            reasons=tuple(lines(self._describe_replacement(), uncounted._describe(with_answer=False)).splitlines()),
+            reasons=tuple(self._name_replacement(uncounted._describe(with_answer=False)).splitlines()),
             forecasts=tuple(lines(*self.given_up, *self.counts).splitlines()),
             read=read,
             unread=self.uninspected,
@@ -216,6 +218,7 @@ class Loss:
             period=self._find_period(),
             v2_keys=self.v2_keys,
             backup=self.backup,
+            replaces_cluster=self.replaces_cluster,
             has_later_writes=self.extent == "since-snapshot" and (self.has_lost_writes or bool(self.lost_keys)),
         )
 

@@ -179,7 +179,9 @@ class AssessedLoss:
     v2_keys: int = 0
     """How many v2 keys the restored backup has. A snapshot does not contain them."""
     has_later_writes: bool = False
-    """The data that a restore replaces is known to have writes since the snapshot."""
+    """The data that a restore replaces is known to have writes that the snapshot lacks."""
+    replaces_cluster: bool = False
+    """That data does not continue the snapshot."""
 
     @property
     def certainty(self) -> str:

@@ -168,10 +168,10 @@ def _name_fault(report: Report, first: RunOutline) -> str:
     unreachable = {change.host for change in first.states if change.state == "unreachable"}
     if failed := [host for host, _ in first.faults if host not in unreachable]:
         return f"{plural(len(failed), 'member')} failed"
-    if first.faults:
-        return f"{plural(len(first.faults), 'host')} could not be reached"
     if report.snapshot:
         return "A restore was requested"
+    if first.faults:
+        return f"{plural(len(first.faults), 'host')} could not be reached"
     if first.verdict == "unfinished":
         return "No member had failed"
     has_failed = report.ended and report.ended.exit

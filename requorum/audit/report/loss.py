@@ -100,7 +100,7 @@ def assess_loss(report: Report, recovery: Recovery) -> StatedLoss | None:
 def _name_uncounted(total: AssessedLoss) -> str:
     """Return the headline of a loss for which no run has listed any key."""
     if total.extent == "since-snapshot":
-        what = "writes since the snapshot"
+        what = "the keys of the replaced cluster" if total.replaces_cluster else "writes since the snapshot"
     elif total.extent == "some":
         what = f"at least {plural(total.expected_keys, 'key', grouped=True)}" if total.expected_keys else "some writes"
     elif total.period and total.extent == "unknown":
@@ -231,6 +231,7 @@ def _add_up(losses: Sequence[AssessedLoss]) -> AssessedLoss:
         has_unread_writes=any(loss.has_unread_writes for loss in losses),
         expected_keys=max(loss.expected_keys for loss in losses),
         v2_keys=max(loss.v2_keys for loss in losses),
+        replaces_cluster=any(loss.replaces_cluster for loss in losses),
         has_later_writes=any(loss.has_later_writes or loss.extent == "some" for loss in losses),
     )
 

@@ -39,11 +39,9 @@ from requorum.hosts.facts.marker import RESTORED_PATH
 from requorum.hosts.facts.member_process import process_with_detached_files
 from requorum.hosts.facts.without_member import describe_lost
 from requorum.inventory import Inventory
-from requorum.run.loss import Loss, describe_v2_keys
+from requorum.run.loss import SINCE_SNAPSHOT, Loss, describe_v2_keys
 from requorum.run.unknown import UnreachableHost
 from requorum.run.verdict import Verdict
-
-_SINCE_SNAPSHOT = "Every write since the snapshot was taken is lost."
 
 
 def diagnose_restore(inventory: Inventory, survey: Survey, snapshot: Snapshot) -> HostDiagnosis:
@@ -208,11 +206,11 @@ def _weigh_losses(
             "The present data is moved aside."
         )
         later = lines(*in_replay) or f"Any write after revision {snapshot.revision} is lost."
-        known = lines(later if snapshot.replayed else _SINCE_SNAPSHOT, accepted)
+        known = lines(later if snapshot.replayed else SINCE_SNAPSHOT, accepted)
         loss = Loss(known, extent="unknown" if snapshot.replayed else "since-snapshot")
-        if not snapshot.replayed:
-            is_ahead = any(_revision_of(facts) > snapshot.revision for facts in losing)
-            loss = replace(loss, replaces_cluster=replaces_cluster, has_lost_writes=is_ahead)
+        # A higher revision does not make the loss certain, because a bump and Requorum's test keys raise it too.
+        is_unrelated = replaces_cluster and any(facts.matches_snapshot is False for facts in losing)
+        loss = replace(loss, replaces_cluster=replaces_cluster, has_lost_writes=is_unrelated)
         loss = loss.with_v2(_describe_v2_loss(hosts, snapshot), snapshot.v2_keys)
         return replace(roles, proof=(*roles.proof, *losses), possible_loss=loss)
     if snapshot.replayed:
@@ -241,24 +239,18 @@ def _is_other_cluster(facts: HostFacts, snapshot: Snapshot) -> bool:
     """Return whether a host's data is known not to continue the snapshot, so that their revisions say nothing."""
     if facts.matches_snapshot is not None:
         return not facts.matches_snapshot
-    if facts.api.is_healthy and _revision_of(facts) < snapshot.revision:
+    status = facts.api.status
+    if facts.api.is_healthy and status and status.revision < snapshot.revision:
         return True
     listed = facts.api.members.members if facts.api.members else ()
     member_ids = {member.id for member in (*listed, *(facts.data.members if facts.data else ()))}
     return bool(member_ids and snapshot.member_ids) and member_ids.isdisjoint(snapshot.member_ids)
 
 
-def _revision_of(facts: HostFacts) -> int:
-    """Return the revision of a member's data; 0 if it is unknown."""
-    if facts.api.is_healthy and facts.api.status:
-        return facts.api.status.revision
-    return (facts.data.revision or 0) if facts.data else 0
-
-
 def _usual_loss(hosts: Hosts, snapshot: Snapshot) -> Loss:
     """Return the loss if no host has data beyond the snapshot."""
     if snapshot.replayed is None:
-        loss = Loss(_SINCE_SNAPSHOT, extent="since-snapshot")
+        loss = Loss(SINCE_SNAPSHOT, extent="since-snapshot")
     elif snapshot.replayed.losses:
         loss = Loss(lines(*snapshot.replayed.losses))
     else:
@@ -414,7 +406,7 @@ def is_never_written(facts: HostFacts) -> bool:
 
 def _describe_healthy(facts: HostFacts, snapshot: Snapshot) -> str:
     revision = facts.api.status.revision if facts.api.status is not None else 0
-    if revision > snapshot.revision:
+    if revision > snapshot.revision and not _is_other_cluster(facts, snapshot):
         return f"It is healthy at revision {revision}, {_ahead(revision, snapshot)}."
     return f"It is healthy at revision {revision}, and may accept writes at any moment."
 
@@ -472,6 +464,8 @@ def _excess(data: DataDir, snapshot: Snapshot, matches: bool | None) -> str:
     if data.db is None or data.unwritten or data.is_bare_control_plane:
         return ""
     revision = data.db.revision
+    if revision > snapshot.revision and matches is False:
+        return f"is at revision {revision} of another history, so it cannot be compared"
     if revision > snapshot.revision:
         return f"is at revision {revision}, {_ahead(revision, snapshot)}"
     if data.error or data.log is None:

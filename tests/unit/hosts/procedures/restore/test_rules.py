@@ -155,6 +155,27 @@ def test_newer_data_needs_accept_loss(host: HostFacts, text: str) -> None:
     assert name(0) in accepted.loss
 
 
+@pytest.mark.parametrize(
+    ("host", "word"),
+    [
+        (at_revision(healthy(0), 31), "Possible"),
+        (replace(stopped(0), matches_snapshot=False), "Certain"),
+    ],
+)
+def test_a_restore_over_another_cluster_replaces_all_its_keys(host: HostFacts, word: str) -> None:
+    [problem] = verdict(host, emptied(1), emptied(2)).problems
+    assert "would replace all of the cluster's keys" in problem.summary
+    assert "ahead" not in problem.summary
+    accepted = verdict(host, emptied(1), emptied(2), given=ACCEPTING)
+    assert accepted.loss.startswith(f"{word}. All keys of the present cluster are replaced.")
+    assert "since the snapshot" not in accepted.loss
+
+
+def test_a_higher_revision_alone_makes_no_loss_certain() -> None:
+    """A bump and Requorum's own test keys raise it too."""
+    assert verdict(healthy(0), emptied(1), emptied(2), given=ACCEPTING).loss.startswith("Possible. Every write since")
+
+
 def test_lost_gives_up_only_data_that_cannot_be_read() -> None:
     without_wal = data(0, error="the write-ahead log cannot be read")
     assert verdict(stopped(0, replace(without_wal, db=None)), emptied(1), emptied(2), given=inventory(lost=[0])).acts
