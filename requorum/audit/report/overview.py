@@ -143,7 +143,7 @@ def _duration(report: Report, recovery: Recovery) -> Fact:
 def _members(report: Report) -> Iterator[Fact]:
     if report.ended and report.ended.healthy and report.exercise != "preview":  # A preview only assumes its loss.
         healthy, missing = report.ended.healthy, report.ended.missing
-        detail = "\n".join(("Missing or unhealthy:", *missing)) if missing else ""
+        detail = f"Missing or unhealthy: {', '.join(missing)}" if missing else ""
         yield Fact("Healthy members", f"{len(healthy)} of {len(healthy) + len(missing)}", detail)
     elif report.effective_changes:
         was_checked = report.ended is not None and bool(report.ended.missing)
