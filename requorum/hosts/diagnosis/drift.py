@@ -13,6 +13,16 @@ from requorum.hosts.facts.state.drift import ChangedSetting
 _MOST_LINES = 10
 
 
+def is_edited_by_recovery(facts: HostFacts) -> bool:
+    """Return whether a forced start or a restore has begun on a host. The changes there are that recovery's own."""
+    return facts.marker is not None and (facts.marker.forces or facts.restore is not None)
+
+
+def has_wal_behind_database(facts: HostFacts) -> bool:
+    data = facts.data
+    return data is not None and data.log is not None and (data.consistent_index or 0) > data.log.last_index
+
+
 def describe_drift(facts: HostFacts) -> str:
     """Return the changes, with a line for each file and each setting; empty if none is known."""
     drift = facts.drift

@@ -132,7 +132,7 @@ class HostFacts:
     ending: Ending | None = None
     """How etcd last ended. A survey reads this only for a member that does not serve."""
     drift: Drift = field(default_factory=Drift)
-    """What has changed since its member last served. It is read only while no recovery has marked the host."""
+    """What has changed since its member last served. It is not read during a forced start or a restore."""
     unused_data: DataDir | None = None
     """The data at the paths that etcd had before they were changed, or at its paths while it has other files open."""
     starter_report: str = field(default="", compare=False)

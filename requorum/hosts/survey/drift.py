@@ -9,6 +9,7 @@ from pathlib import PurePosixPath
 from requorum.common.threads import start_daemon
 from requorum.etcd.config.model import ConfigError, EtcdConfig
 from requorum.hosts.changes.backup import OTHER_FILES
+from requorum.hosts.diagnosis.drift import has_wal_behind_database
 from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.facts.state import last_start
 from requorum.hosts.facts.state.drift import Drift, SavedSettings, find_drift, list_changed_files
@@ -35,6 +36,10 @@ def read_last_start(remote: Remote, facts: HostFacts) -> LastStart:
 def read_drift(facts: HostFacts, start: LastStart, list_backups: Callable[[], Collection[Backup]]) -> Drift:
     """Return what has changed. A backup is opened only if a file with settings may have changed since it was taken."""
     conf = facts.conf
+    if start.with_other_wal and has_wal_behind_database(facts):
+        start = (
+            start.with_other_wal
+        )  # etcd has since begun a new WAL beside its old database, and only seemed to serve.
     changed = {file.path for file in list_changed_files(start)} if start.at else start.changed_at.keys()
     edited_at = max((start.changed_at[path] for path in conf.texts if path in changed), default=0)
     saved = None

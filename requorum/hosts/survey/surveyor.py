@@ -18,6 +18,7 @@ from requorum.etcd.config.model import ConfigSource, EtcdConfig
 from requorum.etcd.storage.backend import Db, read_db
 from requorum.etcd.storage.data_dir import Crash, DataDir, Trial, unreadable
 from requorum.etcd.storage.errors import DataError
+from requorum.hosts.diagnosis.drift import has_wal_behind_database, is_edited_by_recovery
 from requorum.hosts.diagnosis.hazards.misplaced_data import is_empty_host
 from requorum.hosts.diagnosis.lineage import drop_finished_markers
 from requorum.hosts.diagnosis.preflight.running import is_in_quorum
@@ -281,8 +282,8 @@ class Surveyor:
         return self._with_db_only_revision(facts) if has_no_wal and facts.machine.has_database else facts
 
     def _recall_last_start(self, facts: HostFacts) -> LastStart | None:
-        """Return the last good start of a member that does not serve. Under a marker, the changes are a recovery's own."""
-        if facts.api.is_healthy or facts.marker:
+        """Return the last good start of a member that does not serve."""
+        if facts.api.is_healthy or is_edited_by_recovery(facts):
             return None
         if facts.name not in self._last_starts:
             self._last_starts[facts.name] = self.last_start(facts)
@@ -295,7 +296,7 @@ class Surveyor:
         process = process_with_detached_files(facts)
         if process and any(file.is_hidden for file in process.only_open) and facts.machine.data_has_wal:
             return facts.data or self.data(facts)
-        if facts.drift.undo_of_directories and is_empty_host(facts):
+        if facts.drift.undo_of_directories and (is_empty_host(facts) or has_wal_behind_database(facts)):
             return self.data(replace(facts, conf=facts.conf.assuming(facts.drift.undo_of_directories)))
         return None
 

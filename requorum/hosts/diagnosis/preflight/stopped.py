@@ -159,17 +159,24 @@ def _rejects_setting(facts: HostFacts) -> bool:
         return True
     if "memory" in kinds and _has_tight_memory_limit(facts, ending):
         return True
+    if _blames_changed_setting(facts, ending):
+        return True
     for line in ending.errors:
-        # No start has succeeded with a changed setting, and etcd's peers cannot be why this one has failed.
-        if not ending.has_loaded and any(
-            setting.is_logged and setting.is_named_in(line) for setting in facts.drift.settings
-        ):
-            return True
         for spelling in _REJECTED.findall(line):
             name = spelling.lower().replace("_", "-")
             if facts.has_flag(name) or name in facts.conf.settings:
                 return True
     return False
+
+
+def _blames_changed_setting(facts: HostFacts, ending: Ending) -> bool:
+    """Return whether a setting has changed since etcd last served, and its error is about that one or about its settings."""
+    if ending.has_loaded:
+        return False  # etcd has accepted its settings.
+    changed = facts.drift.settings
+    if changed and any(cause.situation == "settings-wrong" for cause in ending.logged_causes):
+        return True
+    return any(setting.is_named_in(error) for setting in changed for error in ending.errors)
 
 
 def _has_tight_memory_limit(facts: HostFacts, ending: Ending) -> bool:

@@ -11,7 +11,8 @@ from requorum.common.problems import Problem
 from requorum.common.wording import RERUN, lines
 from requorum.etcd.api.responses import Api
 from requorum.etcd.config.values import PEER_URLS
-from requorum.hosts.diagnosis.advice import advise_edit
+from requorum.hosts.diagnosis.advice import advise_edit, advise_stop
+from requorum.hosts.diagnosis.drift import is_edited_by_recovery
 from requorum.hosts.diagnosis.hazards.misplaced_data import is_empty_host
 from requorum.hosts.diagnosis.keep_stopped import emptied_voter_problems
 from requorum.hosts.diagnosis.unreachable import Survey
@@ -31,7 +32,7 @@ def prefer_undo(
     reached = surveyed.reached
     if diagnosis.verdict is Verdict.RESTARTABLE and diagnosis.acts:
         return diagnosis  # A majority starts as it is.
-    if any(facts.api.is_healthy or facts.marker for facts in reached):
+    if any(facts.api.is_healthy or is_edited_by_recovery(facts) for facts in reached):
         return diagnosis  # There is a quorum, or a recovery has begun with the present settings.
     if surveyed.inventory.consent.allows(LossKind.INTACT_MAJORITY):
         return diagnosis  # The operator has chosen a forced start.
@@ -54,9 +55,10 @@ def _choose_undo(facts: HostFacts) -> dict[str, str | None]:
     if any(process.only_open for process in facts.processes):
         return {}  # The running process has the data, and other rules protect it.
     undo = facts.drift.undo
+    if facts.unused_data:
+        return {} if facts.unused_data.empty else facts.drift.undo_of_directories
     if is_empty_host(facts):
-        data = facts.unused_data
-        return facts.drift.undo_of_directories if data and not data.empty else {}
+        return {}  # No setting brings its data back.
     if facts.move and facts.move.old:
         return {}  # The host has lost its earlier address.
     if "advertise-client-urls" in undo:
@@ -69,7 +71,7 @@ def _assume_undone(facts: HostFacts) -> HostFacts:
     machine = facts.machine
     if facts.processes:
         machine = replace(machine, ports=frozenset(), listeners=())
-    if is_empty_host(facts):
+    if facts.unused_data:
         machine = replace(machine, data_has_wal=True, nearby_data=())
         facts = replace(facts, data=facts.unused_data, nearby_data=(), left_behind=(), db_only_revision=0)
         conf = facts.conf.assuming(facts.drift.undo_of_directories)
@@ -94,7 +96,10 @@ def _ask_for_undo(facts: HostFacts) -> Problem:
     undo = _choose_undo(facts)
     names = " and ".join(map(facts.conf.spell, undo))
     edit = advise_edit(facts, undo)
-    if is_empty_host(facts):
+    if facts.unused_data:
+        if facts.processes and facts.has_data:  # A member on its old WAL must not meet one on a new WAL.
+            stop = advise_stop(facts)
+            edit = lines(stop, "Do that on all these hosts first.", advise_edit(replace(facts, processes=()), undo))
         earlier = facts.conf.assuming(undo)
         summary = f"etcd has not found its data since {names} changed. Its WAL is still in {earlier.wal_dir}."
         later = "To move the files later, do so on one member at a time, while that is stopped."

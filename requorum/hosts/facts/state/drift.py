@@ -112,7 +112,7 @@ def list_changed_files(start: LastStart) -> tuple[ChangedFile, ...]:
     """Return the files that have changed since the start, sorted by path."""
     if start.at:
         since = start.at
-    elif start.data_created_at:
+    elif start.wal_written_at:
         # A file is usually edited shortly before the restart that ends a member's writes.
         since = max(start.data_created_at, start.wal_written_at - _RECENT_SECONDS)
     else:

@@ -1,8 +1,8 @@
 """Read the last start after which a member served, and when its files have changed."""
 
 import re
-from collections.abc import Iterable, Mapping
-from dataclasses import dataclass, field
+from collections.abc import Iterable, Iterator, Mapping
+from dataclasses import dataclass, field, replace
 
 from requorum.common.parsing.etcd_messages import READY
 from requorum.common.shell import call, shell_script
@@ -27,6 +27,8 @@ class LastStart:
     """When each file of etcd's definition, settings, certificates and program last changed."""
     data_created_at: float = 0
     wal_written_at: float = 0
+    with_other_wal: LastStart | None = None
+    """The last such start before `wal-dir` got the value that it had at this one."""
 
 
 def command(paths: Iterable[str]) -> str:
@@ -43,26 +45,43 @@ def parse(output: str) -> LastStart:
     changed_at: dict[str, float] = {}
     for seconds, path in re.findall(r"(?m)^file (\d+) (.+)", output):
         changed_at[path] = max(int(seconds), changed_at.get(path, 0))
-    lines = list(timed_lines(_select_last_process(output)))
-    started_at = 0.0
-    if lines:
-        beginnings = [at for at, text in lines if _BEGINNING.search(text)]
-        ready_at, _ = lines[-1]
-        started_at = beginnings[-1] if beginnings else ready_at
-    return LastStart(
-        at=started_at,
-        logged=start_log.parse_messages(text for _, text in lines),
+    files = LastStart(
         changed_at=changed_at,
         data_created_at=_find_latest("created", output),
         wal_written_at=_find_latest("written", output),
     )
+    starts = [_parse_start(lines, files) for lines in _split_good_starts(output)]
+    if not starts:
+        return files
+    *earlier, last = starts
+    with_other_wal = [
+        start for start in earlier if start.logged.exact.get("wal-dir") != last.logged.exact.get("wal-dir")
+    ]
+    return replace(last, with_other_wal=with_other_wal[-1] if with_other_wal else None)
 
 
-def _select_last_process(output: str) -> str:
-    """Leave out the lines of earlier processes. One that has failed early has logged only a part of a start."""
-    lines = output.splitlines()
-    last_sender = sender_of(lines[-1]) if lines else None
-    return "\n".join(line for line in lines if sender_of(line) == last_sender)
+def _split_good_starts(output: str) -> Iterator[list[str]]:
+    """Yield the lines of each start after which etcd served, with the oldest first."""
+    lines: list[str] = []
+    is_first = True  # The log may have lost the beginning of the oldest start.
+    for line in output.splitlines():
+        if READY not in line:
+            lines.append(line)
+        elif is_first or any(map(_BEGINNING.search, lines)):  # etcd logs that once for each of its listeners.
+            is_first = False
+            # A process that has failed early has logged a part of a start.
+            yield [own for own in (*lines, line) if sender_of(own) == sender_of(line)]
+            lines = []
+
+
+def _parse_start(log: list[str], files: LastStart) -> LastStart:
+    lines = list(timed_lines("\n".join(log)))
+    if not lines:
+        return files
+    beginnings = [at for at, text in lines if _BEGINNING.search(text)]
+    ready_at, _ = lines[-1]
+    logged = start_log.parse_messages(text for _, text in lines)
+    return replace(files, at=beginnings[-1] if beginnings else ready_at, logged=logged)
 
 
 def _find_latest(label: str, output: str) -> float:

@@ -1,5 +1,5 @@
 # shellcheck shell=bash
-# Print when etcd's files last changed, and what etcd logged at the last start after which it served.
+# Print when etcd's files last changed, and what etcd logged at the last starts after which it served.
 # last_start.py reads the output. This needs `reversed_log`.
 
 : "${etcd_path=}" "${etcd_image=}" "${etcd_definition_files=}" "${etcd_data_dir=}" "${etcd_wal_dir=}"
@@ -9,11 +9,12 @@ print_last_start() {
     shift 3
     {
         print_change_times "$@"
-        stat -Lc 'created %Y' "$etcd_data_dir/member"
+        # This prints 0 or a question mark if the time of birth is unknown.
+        stat -Lc 'created %W' "$etcd_data_dir/member"
         stat -Lc 'written %Y' "$etcd_wal_dir"/*.wal
-        # The newest lines come first, so those after the first `ready` belong to its start.
+        # The newest lines come first, so the output begins at the last `ready`.
         reversed_log "$count" | LC_ALL=C grep --line-buffered -aE "$ready|$start_lines" |
-            awk -v ready="$ready" 'seen || index($0, ready) {print; if (++seen == 300) exit}' | tac
+            awk -v ready="$ready" 'seen || index($0, ready) {print; if (++seen == 600) exit}' | tac
     } 2> /dev/null
     return 0
 }

@@ -26,6 +26,7 @@ from requorum.hosts.facts.state.ending import Ending
 from requorum.hosts.launchers.facts.process import OpenFile
 from requorum.hosts.survey.drift import read_drift
 from requorum.offline.backups.format import LocalFolder, config_archive
+from requorum.offline.logs.causes import find_logged_causes
 from requorum.run.verdict import Verdict
 from tests.unit import builders as b
 from tests.unit.hosts.diagnosis.messages import advice, codes
@@ -231,3 +232,43 @@ def test_a_store_below_a_mount_is_not_preferred_to_the_data_on_that_mount() -> N
     assert codes(found) == [("data-dir-deleted", b.name(0))]
     assert "other data, at revision 900" in found.problems[0].summary
     assert "Restore that mount" not in advice(found)
+
+
+def test_an_error_is_quoted_if_the_screen_shows_another_cause_but_not_once_it_is_over() -> None:
+    facts = replace(b.stopped(0), ending=Ending(STARTED + 5, status=1, errors=("unknown unit",)))
+    problems = [
+        Problem("disk-full", b.name(1), "It is full.", "Free space."),
+        Problem("member-exits", facts.name, "unknown unit"),
+    ]
+    assert len(list(list_observations([facts], problems))) == 1
+    has_served_since = replace(facts, drift=replace(facts.drift, started_at=STARTED + 9))
+    assert not list(list_observations([has_served_since], problems))
+
+
+def test_a_start_is_not_repeated_if_etcd_has_rejected_its_changed_settings() -> None:
+    errors = ('error parsing CompactionRetention: time: unknown unit "day"',)
+    ending = Ending(STARTED + 70, status=1, errors=errors, logged_causes=find_logged_causes(errors))
+    members = [replace(edited(n, ETCD_AUTO_COMPACTION_RETENTION="1day"), ending=ending) for n in b.THREE]
+    found = diagnose(b.inventory(), b.survey(*members), capabilities=WITH_STARTS)
+    assert not found.acts
+    assert "remove `ETCD_AUTO_COMPACTION_RETENTION`" in advice(found)
+
+
+def test_a_start_with_a_new_wal_beside_the_old_database_is_no_good_start() -> None:
+    def start(seconds: int, pid: int, *wal: str) -> list[str]:
+        messages = ["etcd Version: 3.4.23", "data dir = /var/lib/etcd/", *wal, "heartbeat = 100ms"]
+        return [line(seconds, text, pid) for text in (*messages, *["ready to serve client requests"] * 2)]
+
+    log = [*start(STARTED, 7), *start(STARTED + 70, 8, "dedicated WAL dir = /fast/wal")]
+    members = []
+    for n in b.THREE:
+        on_new_wal = replace(
+            b.leaderless(n, b.data(n, last=(2, 9), commit=9)), conf=b.conf(n, ETCD_WAL_DIR="/fast/wal")
+        )
+        members.append(replace(with_drift(on_new_wal, log), unused_data=b.data(n)))
+    found = diagnose(b.inventory(), b.survey(*members), capabilities=WITH_STARTS)
+    assert {code for code, _ in codes(found)} == {"misplaced-data"}
+    assert advice(found).index("Stop etcd") < advice(found).index("remove `ETCD_WAL_DIR`")
+
+    moved_with_its_wal = replace(b.leaderless(0), conf=b.conf(0, ETCD_WAL_DIR="/fast/wal"))
+    assert not with_drift(moved_with_its_wal, log).drift
