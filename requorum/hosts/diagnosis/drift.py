@@ -67,7 +67,8 @@ def _format_time(seconds: float) -> str:
 
 def advise_undo(facts: HostFacts) -> str:
     """Return how to go back to the settings with which the member last served; empty if none has changed."""
-    undo = facts.drift.undo
+    # An earlier directory may have outdated data. Only `verdict.undo` advises it, after it has judged that data.
+    undo = {name: value for name, value in facts.drift.undo.items() if name not in facts.drift.undo_of_directories}
     if not undo:
         return ""
     return lines("Go back to the settings with which etcd last served.", advise_edit(facts, undo))

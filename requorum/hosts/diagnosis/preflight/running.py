@@ -113,7 +113,7 @@ def unknown_cause_problem(members: Sequence[HostFacts], *, has_quorum: bool, may
     has_served = any(facts.running and facts.running.serving_urls for facts in members)
     symptom = "does not serve reliably" if has_served else "does not serve"
     search = "Look at the load on the hosts and their disks, at packet loss and the MTU between them, and at etcd's settings."
-    if all(_list_logged_causes(facts) or facts.drift.undo for facts in members):
+    if all(_list_logged_causes(facts) or advise_undo(facts) for facts in members):
         search = ""
     summary = lines(
         f"etcd is running{where} but {symptom}, and the cause is unknown. The data is intact.",
