@@ -34,7 +34,7 @@ def test_unit_that_keeps_starting_the_survivor_stops_the_run(lab3: Lab) -> None:
     done = run(lab3)
     assert_outcome(done, exit=1, outcome="failed", verdict="lost")
     # Timing decides which step is the first to see etcd again.
-    assert done.failed_steps in ({"stop_survivor"}, {"commit_wal"}, {"bump_revision"}), done.output
+    assert done.failed_steps in ({"stop_survivor"}, {"commit_wal"}, {"force_and_bump_copy"}), done.output
     assert "systemctl list-dependencies --reverse etcd" in done.flat, done.output
     assert "Process(" not in done.output
     lab3.run("etcd-0", "systemctl stop other; rm /etc/systemd/system/other.service; systemctl daemon-reload")

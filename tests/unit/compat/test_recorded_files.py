@@ -30,6 +30,8 @@ def assert_same_summary(recording: Recording, now: dict, then: dict) -> None:
         # The lower bound of 0.7.0 includes seconds in which the members already ran.
         assert 0 < now["seconds_without_writes"] <= then.pop("seconds_without_writes")
         del then["account"]["is_over"]
+    if loss := then.get("account", {}).get("data_loss"):  # An unknown loss has since been called possible.
+        loss["headline"] = loss["headline"].replace("Unknown", "Possible")
     for summary in (now, then):
         for answer in summary.get("account", {}).values():  # Its sentences may be reworded, but keep their numbers.
             answer["detail"] = re.findall(r"\d+", answer["detail"])

@@ -22,7 +22,9 @@ from tests.unit.safeguards.situation import Data, Situation
 def test_a_start_names_the_server_that_was_not_read(tmp_path, monkeypatch):
     servers = FakeK3s(Situation((stopped(), stopped(), UNREACHABLE)), tmp_path, monkeypatch)
     assert servers.recover().plan
-    assert servers.run.current_diagnosis.loss.startswith("No loss is known, but the data on etcd-2 could not be read.")
+    assert servers.run.current_diagnosis.loss.startswith(
+        "Possible. No loss is known, but the data on etcd-2 could not be read."
+    )
 
 
 @pytest.mark.parametrize("data", [CURRENT, BEHIND, BAD_WAL, BAD_DATABASE, OTHER_HISTORY])

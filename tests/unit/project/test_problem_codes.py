@@ -21,7 +21,7 @@ COMMANDS = {
     "salvage_command",
 }
 COMMANDS |= {"invocation.plain", "self.advise_finishing", "self._provider.advice.keeping"}
-MAKERS = {"Problem": False, "refusal": False, "check_room": False, "ask_for_salvage": True}
+MAKERS = {"Problem": False, "refusal": False, "check_room": False, "ask_for_new_name": False, "ask_for_salvage": True}
 """What takes a code and returns a problem, and whether that always has flags."""
 
 

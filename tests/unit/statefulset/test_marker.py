@@ -181,7 +181,7 @@ def test_a_resumed_rebuild_frees_space_if_its_snapshot_fills_the_quota(size, is_
 
 def test_a_resumed_rebuild_states_the_loss_that_it_has_recorded():
     begun = rebuilding("installing", loss="Some writes are lost.")
-    assert diagnose(survey(*HELD, marker=begun)).loss == "Some writes are lost."
+    assert diagnose(survey(*HELD, marker=begun)).loss == "Possible. Some writes are lost."
 
 
 @pytest.mark.parametrize(

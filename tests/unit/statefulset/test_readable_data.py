@@ -86,7 +86,7 @@ def test_the_advised_command_keeps_the_data_of_a_lost_pod_that_has_no_node():
 @pytest.mark.parametrize("second", [volume(1), EMPTY], ids=["start", "rebuild"])
 def test_an_unread_volume_rules_out_no_loss(second):
     diagnosis = diagnose(survey(absent(0), absent(1), STUCK), {1: second, 2: UNMOUNTABLE}, LOST)
-    assert diagnosis.loss.startswith("The data of etcd-2 was not read")
+    assert diagnosis.loss.startswith("Possible. The data of etcd-2 was not read")
 
 
 def test_a_renamed_directory_is_ignored_only_if_a_member_continues_its_wal():

@@ -197,7 +197,7 @@ def test_one_serving_member_is_evidence_of_a_quorum():
 def test_the_loss_of_a_member_without_a_pod_is_unknown():
     cluster = survey(*(serving(number, listed=(0, 1, 2, 3)) for number in range(3)))
     assert diagnose(cluster, decisions=Decisions(lost=("a3",))).loss.startswith(
-        "The data of the member a3 was not read"
+        "Possible. The data of the member a3 was not read"
     )
     refusal(diagnose(cluster, decisions=Decisions(lost=("a4",))), "member-not-in-inventory")
 

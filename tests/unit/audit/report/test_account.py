@@ -90,7 +90,7 @@ def test_allure_shows_a_possible_loss_without_failing_the_run(tmp_path: Path) ->
     write_all(tmp_path)
     loss = read_results(tmp_path)["account[data_loss]"]
     assert (loss["name"], loss["status"]) == ("Data loss: Possible", "unknown")
-    assert "Data loss: Unknown" in json.loads((tmp_path / "allure-results/executor.json").read_bytes())["reportName"]
+    assert "Data loss: Possible" in json.loads((tmp_path / "allure-results/executor.json").read_bytes())["reportName"]
     first = (tmp_path / "allure-results/environment.properties").read_text().splitlines()[:4]
     assert [line.partition(" = ")[0] for line in first] == [
         r"What\ broke",
@@ -117,7 +117,7 @@ def test_allure_shows_a_possible_loss_without_failing_the_run(tmp_path: Path) ->
 def test_the_headline_is_none_only_if_nothing_can_be_lost(tmp_path: Path, loss: Loss, headline: str) -> None:
     answer = account_of(write(tmp_path, changing=with_fields("verdict", loss=str(loss)))).answers["data_loss"]
     assert (answer.headline, answer.needs_attention) == (headline, headline != "None")
-    assert loss.assess(()).extent == headline.lower()
+    assert loss.assess(()).certainty == headline
 
 
 @pytest.mark.parametrize(
@@ -262,7 +262,7 @@ def test_a_later_run_keeps_the_counts(tmp_path: Path) -> None:
     records = [KeysDiscarded(("b",), only_count=2, deleted_count=20, users=("ada",))]
     answers_of(tmp_path, stating(LOSSLESS), recoveries.forced(), [(0, record) for record in records])
     summary = summarize(recoveries.write_run(tmp_path, recoveries.SECOND, stating(SINCE_FORCED, "unfinished")))
-    assert summary["account"]["data_loss"]["headline"] == "22 keys, 1 user"
+    assert summary["account"]["data_loss"]["headline"] == "Certain: 22 keys, 1 user"
     assert (summary["loss"]["extent"], summary["loss"]["counts"]["deleted_keys"]) == ("some", 20)
 
 

@@ -1,4 +1,4 @@
-"""The size of the page, and what Chromium prints of it."""
+"""What Chromium prints of the page."""
 
 import re
 import shutil
@@ -8,23 +8,8 @@ import pytest
 from playwright.sync_api import sync_playwright
 
 from requorum.audit.report.html import render_page
-from requorum.audit.report.scripts import Scripts
-from requorum.hosts.facts.host import commands
 from tests.unit.audit import recoveries
 from tests.unit.audit.recoveries import FIRST, SECOND, THIRD, forced, recovered, step, survey
-
-
-def test_each_script_is_listed_once_and_can_be_read_in_full() -> None:
-    texts = list(commands("/backup").values())
-    scripts = Scripts()
-    numbers = {text: scripts.refer_to(text) for text in texts * 3}
-    listing = scripts.list_all()
-    assert len(listing.scripts) == len(set(numbers.values()) - {0})
-    for script in listing.scripts:
-        whole = "".join(piece if isinstance(piece, str) else piece.text for piece in script.pieces)
-        assert numbers[whole] == script.number
-    own = sum(len(piece) for script in listing.scripts for piece in script.pieces if isinstance(piece, str))
-    assert own + sum(len(part.text) for part in listing.parts) < 0.7 * sum(map(len, texts))
 
 
 @pytest.mark.always

@@ -16,4 +16,4 @@ def test_the_warning_about_etcdctl_api_is_left_out():
 
 
 def test_a_warning_without_an_error_is_kept():
-    assert readable_log(WARNING) == "unrecognized environment variable"
+    assert readable_log(WARNING) == "unrecognized environment variable: ETCDCTL_API=3"

@@ -171,14 +171,14 @@ def test_missing_leader_is_evidence_only_if_a_majority_runs_with_its_data() -> N
 
 
 def test_names_that_resolve_to_the_new_address_are_no_change() -> None:
-    def hosts(listen: str) -> list[HostFacts]:
+    def hosts(listen) -> list[HostFacts]:
         return [
-            located(by_name(n, name(n)), settings(n, name(n), listen or old(n)), new(n), resolved={name(n): (new(n),)})
+            located(by_name(n, name(n)), settings(n, name(n), listen(n)), new(n), resolved={name(n): (new(n),)})
             for n in THREE
         ]
 
-    assert codes(verdict(*hosts("0.0.0.0"))) == ["members-stopped"]
-    assert codes(verdict(*hosts(""))) == [*["listen-address-missing"] * 3, "members-stopped"]
+    assert codes(verdict(*hosts(new))) == ["members-stopped"]
+    assert codes(verdict(*hosts(old))) == [*["listen-address-missing"] * 3, "members-stopped"]
 
 
 def test_name_has_moved_only_if_the_settings_have_another() -> None:

@@ -95,7 +95,7 @@ def test_another_container_with_deleted_files_at_the_same_path_is_not_killed():
 
 
 @pytest.mark.parametrize(
-    ("index", "third", "loss"), [(100, emptied(2), "Unknown"), (101, emptied(2), "None"), (100, stopped(2), "None")]
+    ("index", "third", "loss"), [(100, emptied(2), "Possible"), (101, emptied(2), "None"), (100, stopped(2), "None")]
 )
 def test_a_copy_does_not_rule_out_a_loss_until_it_has_followed_a_leader(index, third, loss):
     before = replace(emptied(1), nearby_data=(NearbyData("/old", data(1, last=(2, 100))),))

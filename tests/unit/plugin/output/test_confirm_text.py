@@ -202,7 +202,7 @@ def test_the_confirmation_shows_the_possible_data_loss(
     shown = item(confirmation(tmp_path, *hosts, chosen=chosen), "Data loss:")
     assert shown == flatten(diagnose(chosen, survey(*hosts)).loss)
     assert shown.lower().startswith("none") == is_none
-    assert ("unknown" in shown.lower()) != is_none
+    assert shown.startswith("Possible") != is_none
     assert ("keep_tail: false" in shown) != keep_tail
 
 

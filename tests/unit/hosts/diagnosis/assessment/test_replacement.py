@@ -234,7 +234,7 @@ def test_a_tie_has_no_command_to_paste_and_its_loss_is_not_called_none() -> None
     assert re.findall(r"`--survivor (.*?)`", problem.remedy) == [name(0), name(2)]
     chosen = repaired(inventory(survivor=0), *hosts)
     assert chosen.acts
-    assert chosen.loss.startswith("Writes that only the replaced members have are lost.")
+    assert chosen.loss.startswith("Possible. Writes that only the replaced members have are lost.")
 
 
 def test_a_running_member_that_gets_new_certificates_explains_the_quorum() -> None:

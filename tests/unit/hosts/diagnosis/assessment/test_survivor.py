@@ -109,7 +109,7 @@ def test_newer_data_of_an_ineligible_member_is_not_dropped_without_consent(
     accepted = diagnose(replace(named, etcd=replace(named.etcd, accept_loss=True)), survey(*hosts))
     assert (accepted.verdict, accepted.survivor, accepted.acts) == (Verdict.LOST, name(0), True)
     assert accepted.loss.startswith(
-        f"{shortfall}\nThey are lost, as `accept_loss: true` allows.\nEvery acknowledged write"
+        f"Certain. {shortfall}\nThey are lost, as `accept_loss: true` allows.\nEvery acknowledged write"
     )
     assert "No candidate has more data" not in proof(accepted)
 
@@ -126,7 +126,9 @@ def test_unreadable_tail_need_not_cost_the_entries_below_it(named: int | None) -
     edited = replace(declared, etcd=replace(declared.etcd, survivor=None, keep_tail=False))
     found = diagnose(edited, survey(*hosts))
     assert (found.verdict, found.survivor, found.acts) == (Verdict.LOST, name(1), True)
-    assert found.loss.startswith(f"The uncommitted WAL entries of {name(1)} are lost, because of `keep_tail: false`")
+    assert found.loss.startswith(
+        f"Possible. The uncommitted WAL entries of {name(1)} are lost, because of `keep_tail: false`"
+    )
 
 
 def test_keep_tail_is_not_offered_if_it_would_not_change_the_survivor() -> None:

@@ -93,7 +93,7 @@ def test_a_force_that_is_needed_is_not_called_a_choice():
         ("current damaged damaged", Unread.ALL_READ.value),
         ("current crashing crashing", Unread.ALL_READ.value),
         ("current damaged empty", "None. "),
-        ("current empty empty", "Unknown. "),
+        ("current empty empty", "Possible. "),
     ],
 )
 def test_the_loss_is_unknown_only_if_a_quorum_of_wals_was_not_read(state, answer):
@@ -102,7 +102,7 @@ def test_the_loss_is_unknown_only_if_a_quorum_of_wals_was_not_read(state, answer
 
 def test_a_wal_without_its_end_accounts_for_nothing(monkeypatch):
     monkeypatch.setattr(fakes, "SEGMENT_BYTES", 0)
-    assert "Unknown. Any write" in "\n".join(recover.__wrapped__("current damaged damaged").messages)
+    assert "Possible. Any write" in "\n".join(recover.__wrapped__("current damaged damaged").messages)
 
 
 @pytest.mark.parametrize(

@@ -83,9 +83,10 @@ def test_repeated_errors_are_quoted_once():
     assert parse_errors(output) == ("cluster ID mismatch", "failed after 8ms")
 
 
-def test_long_error_shows_that_it_is_cut():
-    (error,) = parse_errors(logged((10, "failed: " * 40)))
-    assert (len(error), error[-1]) == (240, "…")
+def test_long_error_is_cut_in_the_middle():
+    (error,) = parse_errors(logged((10, "failed: " * 40 + "the cause")))
+    assert (len(error), error.count(" ... ")) == (240, 1)
+    assert error.endswith("the cause")
 
 
 @pytest.mark.parametrize("address", ["http://ada:hunter2@proxy", "ada:hunter2@proxy", "http://ada:hunter2/x@proxy"])

@@ -64,12 +64,12 @@ def test_old_members_are_not_started_until_the_lost_survivor_is_declared_lost(
     assert codes(found) == [("forced-data-lost", name(0))]
     assert found.problems[0].decisions == Decisions(replace=(name(0),))
     followed = diagnose(with_decisions(inventory(), found.problems[0].decisions), hosts)
-    assert (followed.acts, followed.loss.startswith(LOSS)) == (healthy_peers, True)
+    assert (followed.acts, followed.loss.startswith(f"Possible. {LOSS}")) == (healthy_peers, True)
     assert "systemctl start" not in output
     declared = diagnose(inventory(lost=[0]), hosts)
     assert declared.verdict is (Verdict.DEGRADED if healthy_peers else Verdict.RESTARTABLE)
     assert declared.acts is healthy_peers
-    assert declared.loss.startswith(LOSS)
+    assert declared.loss.startswith(f"Possible. {LOSS}")
     assert LOSS in proof(declared)
 
 
@@ -78,7 +78,7 @@ def test_old_member_is_not_forced_until_the_lost_survivor_is_declared_lost() -> 
     assert diagnose(inventory(lost=[2]), hosts).verdict is Verdict.UNPROVEN
     found = diagnose(inventory(lost=[0, 2]), hosts)
     assert (found.verdict, found.survivor) == (Verdict.LOST, name(1))
-    assert found.loss.startswith(f"{LOSS} Its data is gone.\nFurther loss: Unknown.")
+    assert found.loss.startswith(f"Possible. {LOSS} Its data is gone.\nFurther loss: Unknown.")
 
 
 @pytest.mark.parametrize(("has_quorum", "lost"), [(False, []), (True, [name(0)])])
@@ -123,17 +123,17 @@ def test_resumed_recovery_still_reports_the_unknown_loss(
 ) -> None:
     survivor = replace(healthy(0, members(0), marker=MARKER), forced_by=MARKER)
     found = diagnose(inventory(), survey(survivor, *others))
-    assert (found.verdict, found.loss) == (Verdict.UNFINISHED, str(SINCE_FORCED))
+    assert (found.verdict, found.loss) == (Verdict.UNFINISHED, SINCE_FORCED.statement)
     assert "unknown" in found.loss
     down = replace(stopped(0, data(0, members(0), removed=(node(1), node(2))), marker=MARKER), forced_by=MARKER)
-    assert diagnose(inventory(), survey(down, *others)).loss == str(SINCE_FORCED)
+    assert diagnose(inventory(), survey(down, *others)).loss == SINCE_FORCED.statement
 
 
 def test_unknown_loss_is_reported_while_the_survivor_is_down_and_others_are_healthy() -> None:
     listed = members(0, 7, 8)
     joined = [facts(n, api=healthy_api(new, listed, leader=7)) for n, new in ((1, 7), (2, 8))]
     hosts = survey(replace(stopped(0, data(0, listed)), forced_by=MARKER, marker=MARKER), *joined)
-    assert diagnose(inventory(), hosts).loss == str(SINCE_FORCED)
+    assert diagnose(inventory(), hosts).loss == SINCE_FORCED.statement
 
 
 def test_recovery_that_never_forced_has_lost_nothing() -> None:
@@ -155,7 +155,7 @@ def test_lost_unreachable_survivor_may_have_accepted_writes(healthy_peers: bool)
         inventory(lost=[0, 2]), survey(unreachable(0), stopped(1, fenced=True, marker=MARKER), unreachable(2))
     )
     assert alone.verdict is Verdict.LOST
-    assert alone.loss.startswith(LOSS)
+    assert alone.loss.startswith(f"Possible. {LOSS}")
 
 
 def test_survivor_with_damaged_data_can_be_declared_lost() -> None:
@@ -198,7 +198,7 @@ def test_loss_is_unknown_if_the_running_cluster_was_never_written_to() -> None:
     new = [replace(h, api=replace(h.api, status=replace(h.api.status, revision=1))) for h in new]  # type: ignore[type-var]
     found = diagnose(inventory(lost=[0]), survey(unreachable(0), *new))
     assert (found.verdict, found.acts) == (Verdict.DEGRADED, True)
-    assert found.loss.startswith("Unknown. Nothing was ever written")
+    assert found.loss.startswith("Possible. Nothing was ever written")
 
 
 def test_loss_is_unknown_if_emptied_hosts_respond_during_a_recovery() -> None:
@@ -208,7 +208,7 @@ def test_loss_is_unknown_if_emptied_hosts_respond_during_a_recovery() -> None:
     for begun in (replace(new[0], marker=recovery_marker()), replace(new[0], forced_by=recovery_marker())):
         found = diagnose(inventory(), survey(begun, *new[1:]))
         assert found.verdict is Verdict.UNFINISHED
-        assert found.loss.startswith("Unknown. Nothing was ever written")
+        assert found.loss.startswith("Possible. Nothing was ever written")
 
 
 def test_unreachable_host_may_have_joined_a_lost_survivor() -> None:
@@ -222,7 +222,7 @@ def test_unreachable_host_may_have_joined_a_lost_survivor() -> None:
     assert LOST in proof(found)
     declared = diagnose(inventory(5, lost=[0, 1, 4]), hosts)
     assert (declared.verdict, declared.survivor) == (Verdict.LOST, name(3))
-    assert declared.loss.startswith(LOSS)
+    assert declared.loss.startswith(f"Possible. {LOSS}")
 
 
 # A recovery that forced no member

@@ -166,7 +166,7 @@ def test_operator_may_accept_the_loss_of_writes_since_a_join_rollback() -> None:
     hosts = survey(replace(emptied(0, marker=DROPPED), forced_by=R1), replace(VOTER, marker=R1), emptied(2, marker=R1))
     found = diagnose(inventory(lost=[0]), hosts)
     assert (found.verdict, found.survivor) == (Verdict.LOST, name(1))
-    assert found.loss.startswith(f"All writes since the second forced start of {name(0)}")
+    assert found.loss.startswith(f"Possible. All writes since the second forced start of {name(0)}")
 
 
 def test_member_that_joined_after_a_join_rollback_does_not_predate_it() -> None:
@@ -209,7 +209,7 @@ def test_every_stale_member_is_found_whichever_host_removed_it_first(order: tupl
     declared = inventory()
     hosts = tuple(declared.etcd.hosts[n] for n in order)
     found = diagnose(replace(declared, etcd=replace(declared.etcd, hosts=hosts)), survey(*(CHAIN[n] for n in order)))
-    assert (found.verdict, found.survivor, found.loss) == (Verdict.UNFINISHED, name(0), str(SINCE_FORCED))
+    assert (found.verdict, found.survivor, found.loss) == (Verdict.UNFINISHED, name(0), SINCE_FORCED.statement)
     assert set(found.stale_members) == set(names(1, 2))  # so they are fenced first
 
 
@@ -239,7 +239,7 @@ def test_writes_of_a_later_recovery_are_lost_with_its_survivor(is_healthy: bool)
     found = diagnose(inventory(lost=[0]), survey(unreachable(0), marked, back))
     assert (found.verdict, found.survivor) == (Verdict.UNFINISHED, name(2))
     since = f"All writes since the forced start of {name(0)} by recovery {SECOND}"
-    assert found.loss.startswith(since)
+    assert found.loss.startswith(f"Possible. {since}")
     assert found.loss.endswith(f"Further loss: {SINCE_FORCED}")
     assert since in proof(found)
 
@@ -261,7 +261,7 @@ def test_learner_that_outlasted_the_forced_start_does_not_predate_it() -> None:
         inventory(lost=[2]),
         survey(replace(healthy(0, listed, marker=marker), forced_by=marker), emptied(1), unreachable(2)),
     )
-    assert (found.verdict, found.loss) == (Verdict.UNFINISHED, str(SINCE_FORCED))
+    assert (found.verdict, found.loss) == (Verdict.UNFINISHED, SINCE_FORCED.statement)
     assert peer(0) in marker.members[0]
 
 

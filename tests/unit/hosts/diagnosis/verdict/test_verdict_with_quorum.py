@@ -270,7 +270,7 @@ def test_loss_names_an_initial_member_that_never_joined_the_running_cluster() ->
     listed = members(0, 1, 2)
     for founder, loss in (
         (listed[0], "None. The cluster has quorum."),
-        (replace(listed[0], client_urls=()), f"Unknown. {name(0)} never"),
+        (replace(listed[0], client_urls=()), f"Possible. {name(0)} never"),
     ):
         running = [healthy(n, (founder, *listed[1:]), leader=1) for n in (1, 2)]
         found = diagnose(inventory(lost=[0]), survey(unreachable(0), *running))
