@@ -205,7 +205,7 @@ def _arguments(allure: Allure, results: Path, scratch: Path) -> tuple[str, ...]:
     if allure.major < 3:
         return (str(results), "--single-file", "--output", "out")
     # Allure 3 reads the path as a glob pattern, and does not follow a link.
-    # It would cut each line of these files short, and push the account, which has the same answers, off the screen.
+    # The two ignored files repeat the account. Allure would show them truncated, and push the account off the screen.
     shutil.copytree(results, scratch / ALLURE, ignore=shutil.ignore_patterns("environment.properties", "executor.json"))
     options = {
         "singleFile": True,

@@ -116,7 +116,7 @@ def compare_serving(members: Sequence[MemberSettings], *, has_auth: bool = False
     """Return a problem for each setting in which a serving member differs from the value to keep.
 
     Args:
-        has_auth: etcd requires a login. A certificate is one only at the members that have `client-cert-auth`.
+        has_auth: etcd requires a login. Only members with `client-cert-auth` accept a certificate as a login.
     """
     differences = Differences()
     serving = [member for member in members if member.is_serving]

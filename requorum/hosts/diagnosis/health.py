@@ -267,7 +267,7 @@ def check_compatible(facts: HostFacts, others: Sequence[HostFacts]) -> list[Prob
     problems: list[Problem] = []
     for other in others:
         if other is not facts:
-            # Only one of two namesakes needs a new name.
+            # Of two members with the same name, only one needs a new name.
             problems += [problem for problem in check_joinable(facts, other, ()) if problem.code != DUPLICATE_NAME]
     return [*dict.fromkeys(problems), *check_name_is_free(facts, others)]
 

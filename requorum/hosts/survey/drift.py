@@ -37,9 +37,8 @@ def read_drift(facts: HostFacts, start: LastStart, list_backups: Callable[[], Co
     """Return what has changed. A backup is opened only if a file with settings may have changed since it was taken."""
     conf = facts.conf
     if start.with_other_wal and has_wal_behind_database(facts):
-        start = (
-            start.with_other_wal
-        )  # etcd has since begun a new WAL beside its old database, and only seemed to serve.
+        # etcd has since begun a new WAL beside its old database, and only seemed to serve.
+        start = start.with_other_wal
     changed = {file.path for file in list_changed_files(start)} if start.at else start.changed_at.keys()
     edited_at = max((start.changed_at[path] for path in conf.texts if path in changed), default=0)
     saved = None

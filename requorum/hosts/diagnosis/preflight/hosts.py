@@ -565,7 +565,7 @@ def check_name_differs(facts: HostFacts, other: HostFacts) -> list[Problem]:
 
 
 def check_name_is_free(facts: HostFacts, hosts: Iterable[HostFacts]) -> list[Problem]:
-    """Return a problem if another of these hosts keeps this one's name. That is the first with data, or else the first."""
+    """Return a problem if this host must give up a shared name. The first host with data keeps it, or else the first host."""
     namesakes = [host for host in hosts if host.conf.name == facts.conf.name]
     keeper = max(namesakes, key=lambda host: host.has_data, default=facts)
     return check_name_differs(facts, keeper)

@@ -16,7 +16,7 @@ from requorum.etcd.config.values import is_off, is_true, split_urls
 from requorum.hosts.facts.state.last_start import LastStart
 
 _NOT_COMPARED = re.compile(rf"initial-cluster.*|discovery.*|config-file|{FORCE_FLAG}")
-"""etcd ignores the first two once it has data. A forced start has rules of its own, and must never be advised again."""
+"""etcd ignores its bootstrap settings once it has data. The force flag is left out, so that no undo sets it again."""
 _DIRECTORIES = ("data-dir", "wal-dir")
 _SLACK_SECONDS = 1
 """The log and the files have their times in whole seconds."""
@@ -138,7 +138,7 @@ def _read_given_values(logged: LoggedStart, conf: EtcdConfig, flags: set[str]) -
 
 
 def _read_effective_values(logged: LoggedStart, conf: EtcdConfig) -> dict[str, str]:
-    """Return the values at which etcd arrived. One that may be a default counts only if the setting is set now."""
+    """Return the effective values that etcd logged. Each may be a default, so it counts only if it is set now."""
     values = {name: value for name, value in logged.exact.items() if conf.get(name)}
     for name in _DIRECTORIES:  # These matter most, also if they have been removed.
         if name in logged.exact and (conf.source.is_editable or conf.get(name)):
