@@ -35,6 +35,10 @@ def list_databases(cluster: Sequence[Observed], *, is_requested: bool) -> list[D
             used_bytes = int(observed.latest.bytes_in_use or status.bytes_in_use)
             databases.append(Database(observed.member, status, used_bytes or None, quota_of(observed)))
             is_just_compacted |= observed.latest.compact_revision == status.revision
+    # A member counts the pages that a compaction has freed as used until its own next commits. All have the same keys,
+    # so the lowest figure holds for each of them.
+    least_used = min((database.used_bytes for database in databases if database.used_bytes), default=None)
+    databases = [replace(database, used_bytes=database.used_bytes and least_used) for database in databases]
     if not is_just_compacted or not (is_requested or max(map(_share, databases)) >= WARNING_SHARE):
         return databases
     # Until the next write, etcd counts the pages that a compaction has freed as used. Only the current keys are left.

@@ -7,7 +7,8 @@ import pytest
 from requorum.common.consent import Consent
 from requorum.common.decisions import UNDECIDED
 from requorum.run.performance.defragmentation import Database, plan_defragmentation, take_turns
-from requorum.run.performance.quota import judge_size
+from requorum.run.performance.facts import Observed
+from requorum.run.performance.quota import judge_size, list_databases
 from tests.unit.run.performance.fakes import member
 
 MB = 10**6
@@ -37,6 +38,14 @@ def test_only_a_gain_that_is_worth_a_stall_counts(file, used, quota, gains):
 def test_a_member_that_gains_little_is_skipped():
     mixed = [*databases(600, 590)[:1], *databases(600, 300)[1:]]
     assert plan_defragmentation(mixed).names == ("m2", "m3")
+
+
+def test_a_member_that_still_counts_freed_pages_as_used_is_defragmented_too():
+    cluster = []
+    for number, used in enumerate((20, 20, 820), start=1):
+        fake = member(None, number, size=820 * MB)
+        cluster.append(Observed(replace(fake, status=replace(fake.status, bytes_in_use=used * MB))))
+    assert plan_defragmentation(list_databases(cluster, is_requested=True)).names == ("m1", "m2", "m3")
 
 
 @pytest.mark.parametrize(("count", "pauses"), [(1, True), (2, True), (3, False), (4, False)])
