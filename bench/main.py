@@ -10,7 +10,7 @@ from functools import partial
 from pathlib import Path
 from tempfile import mkdtemp
 
-from bench import command, evidence, on_cluster, on_files, recoveries, restores, runbook, stores
+from bench import command, evidence, on_cluster, on_files, planned, recoveries, restores, runbook, stores
 from bench.access import Access
 from bench.command import say
 from bench.filled import Filled, etcd_version
@@ -53,6 +53,9 @@ COMMANDS = {
     "replay": Command(restores.replay, has_peer=False, is_default=False),
     "rescue": Command(restores.rescue, has_peer=False, is_default=False),
     "recover": Command(partial(recoveries.recover, recoveries.BUMP)),
+    "drill": Command(planned.drill, has_peer=False, uses_link=False, is_default=False),
+    "move": Command(planned.move, has_peer=False, uses_link=False, is_default=False),
+    "report": Command(planned.report, has_peer=False, uses_link=False, is_default=False),
     **{
         # The link's relay would accept connections for a dead host.
         f"recover-{case}": Command(

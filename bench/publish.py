@@ -7,7 +7,7 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
-from bench.results import OTHER, OURS, PEER, Row
+from bench.results import OURS, PEER, Row
 from bench.timed import PROJECT
 
 BEGIN, END = "<!-- Written by `python -m bench.publish`. -->\n", "<!-- End of the written part. -->\n"
@@ -19,10 +19,6 @@ RECOVERIES = {
     "recover-tail": "Uncommitted writes",
     "recover-power-loss": "Power loss",
     "recover-stopped": "Stopped members",
-    "restore": "Restore, no bump",
-    "restore-bumped": "Restore",
-    "replay": "Replay",
-    "rescue": "Rescue",
 }
 """What the page calls each row of its first table. Its readers do not know the benchmark's options."""
 _AS_TYPED = {
@@ -30,8 +26,17 @@ _AS_TYPED = {
     "restore-test": "verify -i",
     "undelete": "--undelete",
     "defragment": "--defragment",
+    "restore": "--restore",
+    "restore-bumped": "--restore` with `bump_revision",
+    "replay": "--to-revision",
+    "rescue": "--rescue",
+    "drill": "--drill",
+    "move": "--retire",
 }
 """The commands of the second table that have another name in the benchmark."""
+_RECOVERY_FIGURES = {"without_writes": "Without writes", "full_membership": "Until whole", "seconds": "Whole run"}
+_BESIDE = ("Bare", "Ratio")
+"""The columns that follow each of Requorum's times."""
 
 
 def main(words: Sequence[str]) -> int:
@@ -62,17 +67,14 @@ def with_tables(page: str, tables: str) -> str:
 def render(results: Sequence[Mapping[str, Any]]) -> str:
     """Return the legend and the tables. Raises ValueError if the results cannot be compared, or if Requorum failed."""
     setups = {result["setup"] for result in results}
-    releases = {result["other"] for result in results} - {""}
-    if len(setups) > 1 or len(releases) > 1:
-        raise ValueError(f"the results have different setups: {'; '.join(sorted(setups | releases))}")
+    if len(setups) > 1:
+        raise ValueError(f"the results have different setups: {'; '.join(sorted(setups))}")
     rows = _merge(results)
-    sides = (OURS, OTHER, PEER) if releases else (OURS, PEER)
-    compared = "".join(f"{release}/" for release in releases)
-    parts = [f"Times are in seconds, as **this release**/{compared}bare commands, with {setups.pop()}:\n"]
+    parts = [f'Times are in seconds, with {setups.pop()}. "Bare" is the time of the bare commands in the same run.\n']
     if recoveries := [row for name in RECOVERIES for row in rows if row.command == name]:
-        parts.append(_render_recoveries(recoveries, sides))
+        parts.append(_render_recoveries(recoveries))
     if others := [row for row in rows if row.command not in RECOVERIES]:
-        parts.append(_render_others(others, sides))
+        parts.append(_render_others(others))
     return "\n".join(parts)
 
 
@@ -89,49 +91,50 @@ def _merge(results: Sequence[Mapping[str, Any]]) -> list[Row]:
     return list(rows.values())
 
 
-def _render_recoveries(rows: Sequence[Row], sides: Sequence[str]) -> str:
+def _render_recoveries(rows: Sequence[Row]) -> str:
+    heading = ["Recovery", "Data"]
+    for title in _RECOVERY_FIGURES.values():
+        heading += [title, *_BESIDE]
     lines = []
     for row in rows:
-        case = ", ".join(filter(None, (RECOVERIES[row.command], row.link)))
-        times = [_cell(row, name, sides) for name in ("first_write", "seconds")]
-        lines.append([case, row.store, *times, _highest_memory([row])])
-    return _table(["Recovery", "Data", "First write", "Whole run", "Peak MB"], lines, text_columns=2)
+        line = [_with_link(RECOVERIES[row.command], row), row.store]
+        for name in _RECOVERY_FIGURES:
+            line += _cells(row, name)
+        lines.append([*line, _memory(row)])
+    return _table([*heading, "Peak MB"], lines, text_columns=2)
 
 
-def _render_others(rows: Sequence[Row], sides: Sequence[str]) -> str:
-    """Return a table with a line for each command, and a column for each store."""
-    stores = list(dict.fromkeys(row.store for row in rows))
-    by_title: dict[str, dict[str, Row]] = {}
-    for row in rows:
-        title = ", ".join(filter(None, (f"`{_AS_TYPED.get(row.command, row.command)}`", row.link)))
-        by_title.setdefault(title, {})[row.store] = row
-
+def _render_others(rows: Sequence[Row]) -> str:
+    """Return a table in which the rows of one command stand together."""
+    commands = list(dict.fromkeys(row.command for row in rows))
     lines = []
-    for title, by_store in by_title.items():
-        times = [_cell(by_store.get(store), "seconds", sides) for store in stores]
-        lines.append([title, *times, _highest_memory(list(by_store.values()))])
-        if title == "`plan`":  # On a healthy cluster, it does little more than the survey.
-            lines.append(["`plan`, CPU", *(_cell(by_store.get(store), "total_cpu", sides) for store in stores), ""])
-    return _table(["Command", *stores, "Peak MB"], lines, text_columns=1)
+    for row in sorted(rows, key=lambda row: commands.index(row.command)):
+        title = _with_link(f"`{_AS_TYPED.get(row.command, row.command)}`", row)
+        lines.append([title, row.store, *_cells(row, "seconds"), _memory(row)])
+    return _table(["Command", "Data", "Whole run", *_BESIDE, "Peak MB"], lines, text_columns=2)
 
 
-def _cell(row: Row | None, name: str, sides: Sequence[str]) -> str:
-    if row is None or row.figure(OURS, name) is None:
-        return ""
-    ours, *others = (_format_seconds(row.figure(side, name)) for side in sides)
-    return "/".join([f"**{ours}**", *others])
+def _with_link(title: str, row: Row) -> str:
+    return f"{title}, {row.link}" if row.link else title
+
+
+def _cells(row: Row, name: str) -> list[str]:
+    """Return Requorum's time, that of the bare commands, and their ratio."""
+    ours = row.figure(OURS, name)
+    bare = row.figure(PEER, name)
+    ratio = f"{ours / bare:.1f}" if ours and bare else ""
+    return [_format_seconds(ours), _format_seconds(bare), ratio]
 
 
 def _format_seconds(seconds: float | None) -> str:
     if seconds is None:
-        return "-"
+        return ""
     decimals = 0 if seconds >= 10 else 1 if seconds >= 0.1 else 2
     return f"{seconds:.{decimals}f}"
 
 
-def _highest_memory(rows: Sequence[Row]) -> str:
-    highest = max(row.figure(OURS, "memory") or 0 for row in rows)
-    return f"{highest:.0f}"
+def _memory(row: Row) -> str:
+    return f"{row.figure(OURS, 'memory') or 0:.0f}"
 
 
 def _table(heading: list[str], lines: list[list[str]], text_columns: int) -> str:

@@ -10,6 +10,7 @@ OURS, OTHER, PEER = "ours", "other", "peer"
 FIGURES = {
     "first_write": "first write, s",
     "without_writes": "without writes, s",
+    "full_membership": "until the cluster is whole, s",
     "seconds": "whole run, s",
     "total_cpu": "CPU in all, s",
     "hosts_cpu": "CPU on the hosts, s",

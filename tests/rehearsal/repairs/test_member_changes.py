@@ -6,8 +6,9 @@ import re
 from collections.abc import Sequence
 from pathlib import Path
 
-from lab import Lab, flannel, masters, wait
+from lab import flannel, masters
 from lab.load import Load, numbered_writes
+from lab.spare_hosts import inventory_of, take_out
 from tests.rehearsal.helpers.interruptions import At, kill
 from tests.rehearsal.helpers.killed_runs import changes
 from tests.rehearsal.helpers.openshift_masters import configured_urls
@@ -17,25 +18,6 @@ OLD = ("etcd-0", "etcd-1", "etcd-2")
 NEW = ("etcd-3", "etcd-4", "etcd-5")
 ELECTION_SECONDS = 3
 """An election takes up to twice the election timeout of one second. The rest is for a busy machine."""
-
-
-def take_out(lab: Lab, names: Sequence[str]) -> None:
-    """Turn members into hosts on which etcd is installed and configured, but stopped and without data."""
-    lab.lead("etcd-0")
-    for name in names:
-        listed = lab.etcdctl("etcd-0", "member list").stdout.splitlines()
-        member_id = next(line for line in listed if f"//{lab.host(name).address}:" in line).partition(",")[0]
-        remove = f"member remove {member_id}"
-        wait.until(lambda remove=remove: lab.etcdctl("etcd-0", remove, check=False).returncode == 0, "the removal", 30)
-        lab.run(name, "systemctl stop etcd && rm -r /var/lib/etcd/member")
-
-
-def inventory_of(lab: Lab, names: Sequence[str], to: Path) -> Path:
-    """Write a copy of the lab's inventory that has only these hosts."""
-    others = [f"{host.name}:" for host in lab.hosts if host.short not in names]
-    lines = lab.inventory_path.read_text(encoding="utf-8").splitlines(keepends=True)
-    to.write_text("".join(line for line in lines if not any(other in line for other in others)), encoding="utf-8")
-    return to
 
 
 def assert_planned(done: Done) -> None:

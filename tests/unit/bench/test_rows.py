@@ -91,7 +91,11 @@ def run_publish(folder: Path, *results: dict[str, Any]) -> int:
 def test_publishing_replaces_only_the_tables(tmp_path: Path) -> None:
     page = tmp_path / "page.md"
     page.write_text(f"Before\n{publish.BEGIN}old\n{publish.END}After\n", encoding="utf-8")
-    recovery = {OURS: [leg(20, first_write=5)], OTHER: [leg(30, first_write=12)], PEER: [leg(12, first_write=4)]}
+    recovery = {
+        OURS: [leg(20, without_writes=5, full_membership=15)],
+        OTHER: [leg(30, without_writes=12, full_membership=25)],
+        PEER: [leg(12, without_writes=4, full_membership=10)],
+    }
     first = result(
         Row("restore", "2 GB", "", {OURS: [leg(99)]}),
         Row("recover", "20 keys", "80 ms", recovery),
@@ -106,18 +110,17 @@ def test_publishing_replaces_only_the_tables(tmp_path: Path) -> None:
         "Before",
         publish.BEGIN.strip(),
         "",
-        "Times are in seconds, as **this release**/0.9.0/bare commands, with etcd 3.4.23:",
+        'Times are in seconds, with etcd 3.4.23. "Bare" is the time of the bare commands in the same run.',
         "",
-        "| Recovery | Data | First write | Whole run | Peak MB |",
-        "|---|---|---:|---:|---:|",
-        "| Emptied hosts, 80 ms | 20 keys | **5.0**/12/4.0 | **20**/30/12 | 50 |",
-        "| Restore, no bump | 2 GB |  | **40**/-/- | 50 |",
+        "| Recovery | Data | Without writes | Bare | Ratio | Until whole | Bare | Ratio | Whole run | Bare | Ratio | Peak MB |",
+        "|---|---|---:|---:|---:|---:|---:|---:|---:|---:|---:|---:|",
+        "| Emptied hosts, 80 ms | 20 keys | 5.0 | 4.0 | 1.2 | 15 | 10 | 1.5 | 20 | 12 | 1.7 | 50 |",
         "",
-        "| Command | 20 keys | 2 GB | Peak MB |",
-        "|---|---:|---:|---:|",
-        "| `plan` | **1.0**/2.0/- |  | 50 |",
-        "| `plan`, CPU | **4.0**/4.0/- |  |  |",
-        "| `verify -i` |  | **9.0**/-/0.04 | 50 |",
+        "| Command | Data | Whole run | Bare | Ratio | Peak MB |",
+        "|---|---|---:|---:|---:|---:|",
+        "| `--restore` | 2 GB | 40 |  |  | 50 |",
+        "| `plan` | 20 keys | 1.0 |  |  | 50 |",
+        "| `verify -i` | 2 GB | 9.0 | 0.04 | 225.0 | 50 |",
         "",
         publish.END.strip(),
         "After",
