@@ -281,7 +281,10 @@ def test_restart_without_force(host: Host, cluster: Cluster) -> None:
             if not keeps_running:
                 executor.apply(operations.etcd.restart_if_forced(facts, seconds_to_load(host.facts)))
         with postcondition("--force-new-cluster is not configured, and not in use unless a later step restarts etcd"):
-            facts = replace(facts, processes=()) if keeps_running else host.etcd.read_facts("unit", "process")
+            if keeps_running:
+                facts = replace(facts, processes=())
+            elif facts.forced or not facts.processes:  # The action has started another process.
+                facts = host.etcd.read_facts("unit", "process")
             require(forced_start.check_not_forced(facts))
     if forced_start.is_full(cluster) and not keeps_manual_flag:
         with postcondition("the survivor serves a linearizable read", otherwise=host.etcd.log_advice):
@@ -338,12 +341,14 @@ def test_compare_with_backup(host: Host, cluster: Cluster, v2: V2Store) -> None:
 def test_peer_urls(host: Host, cluster: Cluster) -> None:
     """After a forced start the member list may give the peer URL as http://localhost:2380, or with an old address."""
     with action("update the peer URLs in the member list if they are not the advertised ones") as executor:
-        # etcdctl member update
-        executor.apply(operations.membership.correct_peer_urls(host.etcd.read_facts("api"), cluster.moved_members))
+        facts = host.etcd.read_facts("api")
+        executor.apply(operations.membership.correct_peer_urls(facts, cluster.moved_members))  # etcdctl member update
     with postcondition("the member list has the advertised peer URLs"):
-        assert host.etcd.peer_urls() == set(host.facts.conf.peer_urls)
-        if cluster.moved_members:
-            assert not operations.membership.update_moved_members(host.etcd.read_facts("api"), cluster.moved_members)
+        if executor.began:
+            facts = host.etcd.read_facts("api")
+        listed = {url for member in facts.members if member.id == facts.member_id for url in member.peer_urls}
+        assert listed == set(host.facts.conf.peer_urls)
+        assert not operations.membership.update_moved_members(facts, cluster.moved_members)
 
 
 # Next, only in special cases:

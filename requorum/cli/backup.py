@@ -22,8 +22,9 @@ lazy from requorum.offline.backups.encryption import IdentityError, parse_recipi
 lazy from requorum.offline.backups.retention import Retention
 lazy from requorum.plugin import signals
 lazy from requorum.plugin.output.layout import LABEL_WIDTH, labelled
-lazy from requorum.remote import LocalDiskFullError
+lazy from requorum.remote import LocalDiskFullError, early_login
 lazy from requorum.remote.control_lock import LockedError
+lazy from requorum.remote.dialler import TIMEOUT_SECONDS
 lazy from requorum.run.backup.procedure import NoBackupError, Outcome, take_backup
 lazy from requorum.statefulset.backup import StatefulSetJob
 
@@ -119,8 +120,11 @@ def _run_one(args: argparse.Namespace, inventory: Inventory) -> int:
         return _give_up(args.document, USAGE_ERROR, [reason], [_CHOOSE_ENCRYPTION.format(path=inventory.path)])
     umask = os.umask(0o077)
     try:
+        if inventory.kind == "hosts":  # The logins take about as long as the imports that are still to come.
+            early_login.begin([host for host in inventory.etcd.hosts if not host.lost], TIMEOUT_SECONDS)
         return _back_up(inventory, args, args.document)
     finally:
+        early_login.abandon_all()
         os.umask(umask)
 
 

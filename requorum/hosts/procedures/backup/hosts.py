@@ -22,7 +22,6 @@ from requorum.hosts.facts.host import PKI_FACTS, HostFacts
 from requorum.hosts.facts.marker import RESTORED_PATH, Marker
 from requorum.hosts.facts.shell import CTL
 from requorum.hosts.procedures.backup.rules import healthy_voters
-from requorum.hosts.recovery.run import Run
 from requorum.hosts.survey.discovery.discover import Hints
 from requorum.hosts.survey.surveyor import Surveyor
 from requorum.inventory import Inventory
@@ -31,6 +30,7 @@ from requorum.remote.etcd_login import EtcdLogin
 from requorum.remote.transactions import read_failure
 from requorum.run.backup.continuity import RecordedRestore, ServingCluster, check_continuity
 from requorum.run.backup.lineage import find_bumps, find_forced_revisions
+lazy from requorum.hosts.recovery.run import Run
 
 
 def open_remotes(inventory: Inventory, cleanup: ExitStack) -> dict[str, Remote]:

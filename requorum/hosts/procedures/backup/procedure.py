@@ -25,9 +25,7 @@ from requorum.hosts.operations import backup as operations
 from requorum.hosts.procedures.backup import control_plane
 from requorum.hosts.procedures.backup import rules as backup_source
 from requorum.hosts.procedures.backup.hosts import describe_cluster, open_remotes, survey_hosts, workspace
-from requorum.hosts.procedures.backup.verification import verify_v2
 from requorum.hosts.procedures.backup.voters import HostVoters
-from requorum.hosts.procedures.v2.operations import back_up_v2
 from requorum.hosts.survey.checkpoint import take_hosts_checkpoint
 from requorum.inventory import Inventory
 from requorum.offline.backups import format as backup_dir
@@ -43,6 +41,8 @@ from requorum.run.backup.majority import SavedSnapshot, save_agreed_snapshot
 from requorum.run.backup.procedure import NoBackupError, require_local_room
 from requorum.run.change import Change
 from requorum.run.executor import ChangeStoppedError, Executor
+lazy from requorum.hosts.procedures.backup.verification import verify_v2
+lazy from requorum.hosts.procedures.v2.operations import back_up_v2
 
 
 class HostJob:
