@@ -120,7 +120,6 @@ def test_join(host: Host, cluster: Cluster, authority: Authority) -> None:
     voter, once everything else is ready for its start.
 
     A learner that has received a Raft snapshot may be restarted once, so that it does not wait for etcd's publish timeout.
-    If the database is large, the survivor saves the snapshot of step 63 during the last join.
     """
     survivor = cluster.survivor
     join = joins.Join(host.etcd, cluster, authority)
@@ -133,29 +132,25 @@ def test_join(host: Host, cluster: Cluster, authority: Authority) -> None:
         "the survivor accepts the host's peer certificate", after=None if join.has_final_certificates else 44
     ):
         require(joins.check_accepted(host, cluster, authority))
-    with joins.EarlySnapshot(cluster) as snapshot:
-        with action(
-            "add the member, configure it, remove its fence, start it, and promote it once it has caught up",
-            otherwise=JOIN_ADVICE,
-            rollback=join.roll_back,
-        ) as executor:
-            snapshot.start_if_last(host.name)
-            join.add_learner(executor)  # etcdctl member add --learner
-            join.configure(executor)  # Set initial-cluster, and initial-cluster-state=existing.
-            join.unfence(executor)  # `rm` the fence's drop-in, and run `systemctl daemon-reload`.
-            join.start_and_catch_up(executor)  # systemctl enable, and systemctl start
-            join.promote(executor)  # etcdctl member promote
-        with postcondition("the member serves a linearizable read", otherwise=JOIN_ADVICE):
-            wait_until_healthy(host.etcd)
-        with postcondition("the member's service or manifest is in place and starts it at boot", otherwise=JOIN_ADVICE):
-            service = joins.read_service(host)
-            assert service.is_running, f"{service.name} is not active."
-            assert service.is_enabled, f"{service.name} is not enabled."
-        if join.needs_comparison:
-            with postcondition("the member is in the survivor's cluster and has the same data", otherwise=JOIN_ADVICE):
-                inspections.wait_for_same_data(
-                    cluster, lambda: cluster.differing([survivor.name, host.name]), timeout=60
-                )
+    with action(
+        "add the member, configure it, remove its fence, start it, and promote it once it has caught up",
+        otherwise=JOIN_ADVICE,
+        rollback=join.roll_back,
+    ) as executor:
+        join.add_learner(executor)  # etcdctl member add --learner
+        join.configure(executor)  # Set initial-cluster, and initial-cluster-state=existing.
+        join.unfence(executor)  # `rm` the fence's drop-in, and run `systemctl daemon-reload`.
+        join.start_and_catch_up(executor)  # systemctl enable, and systemctl start
+        join.promote(executor)  # etcdctl member promote
+    with postcondition("the member serves a linearizable read", otherwise=JOIN_ADVICE):
+        wait_until_healthy(host.etcd)
+    with postcondition("the member's service or manifest is in place and starts it at boot", otherwise=JOIN_ADVICE):
+        service = joins.read_service(host)
+        assert service.is_running, f"{service.name} is not active."
+        assert service.is_enabled, f"{service.name} is not enabled."
+    if join.needs_comparison:
+        with postcondition("the member is in the survivor's cluster and has the same data", otherwise=JOIN_ADVICE):
+            inspections.wait_for_same_data(cluster, lambda: cluster.differing([survivor.name, host.name]), timeout=60)
 
 
 # Next, only in special cases:

@@ -104,7 +104,7 @@ def test_equal_data(cluster: Cluster, v2: V2Store) -> None:
     by_hand='etcdctl --endpoints="$SURVIVOR" snapshot save "$BACKUP/after.db"',
 )
 def test_fresh_snapshot(host: Host, cluster: Cluster) -> None:
-    """Back up the recovered cluster. If the snapshot was saved during the last join, this step only verifies it."""
+    """Back up the recovered cluster."""
     with action("save a snapshot and have it fetched") as executor:
         backups.save_snapshot(executor, host.etcd, cluster, "after")  # etcdctl snapshot save
     with postcondition("the snapshot is readable"):

@@ -24,7 +24,7 @@ NOT_PENDING = "no longer pending"
 COMMIT_WAL = "test_commit_wal["
 """The step that has nothing left to do if the survivor saves its commit index after the plan, as at its next election."""
 FRESH_SNAPSHOT = "test_fresh_snapshot["
-"""The step whose change may be made ahead of it, during the last join."""
+"""The step whose change was made during the last join in some stored journals."""
 DIFFERENT, FAILED, UNKNOWN = "done differently", "failed", "outcome unknown"
 NOT_DONE, NOT_PLANNED = "not done", "not planned"
 

@@ -10,7 +10,6 @@ from requorum.hosts.plugin.failed_join import roll_back_join
 from requorum.hosts.plugin.waiting import wait_until_healthy, wait_until_writable
 from requorum.hosts.procedures.certificates.fixture import Authority
 from requorum.hosts.procedures.quota.rules import check_file_fits
-from requorum.hosts.recovery.backups.early_snapshot import EarlySnapshot
 from requorum.hosts.recovery.fixtures.client_host import ClientHost
 from requorum.hosts.recovery.fixtures.cluster import Cluster, EtcdMember
 from requorum.hosts.recovery.host import Host
@@ -108,12 +107,12 @@ class Join:
         executor.apply(operations.etcd.clear_leftover_force(self.joiner))
         current = read_membership(self.etcd, self.cluster)
         self.listed = current.listed
-        executor.apply(operations.etcd.list_members_for_joiner(current.settings, current.listed))
-        executor.apply(operations.etcd.give_directories(self.joiner))
+        edits = operations.etcd.list_members_for_joiner(current.settings, current.listed)
+        executor.apply_together([*edits, *operations.etcd.give_directories(self.joiner)])
 
     def unfence(self, executor: Executor) -> None:
         """Allow etcd to start."""
-        executor.apply(operations.fence.unfence_host(self.joiner))
+        executor.apply_together(operations.fence.unfence_host(self.joiner))
 
     def start_and_catch_up(self, executor: Executor) -> None:
         """Start etcd, and wait until it has the survivor's data. A cluster without learners adds the member only now."""

@@ -752,7 +752,7 @@ class FetchPending:
     size: int
     """The estimated number of bytes."""
     is_redundant: bool = False
-    """The recovery's final snapshot has the same history, and is fetched instead."""
+    """Another backup has the same history, and is fetched instead."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -1,6 +1,5 @@
 """Copy directories, and save snapshots and logs on a host."""
 
-import threading
 from dataclasses import dataclass, field, replace
 from typing import Protocol, runtime_checkable
 
@@ -12,9 +11,8 @@ from requorum.hosts.changes.sandbox import STOP
 from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.launchers.facts.config_files import location
 from requorum.hosts.launchers.facts.runtime import LOG, TOOL
-from requorum.remote.recording import harmless
 from requorum.remote.sync import SET_SYNC_PROGRAM
-from requorum.run.change import Change, Shell
+from requorum.run.change import Change
 
 OTHER_FILES = "other-files"
 """The subdirectory of a configuration backup for the files outside /etc/etcd."""
@@ -176,20 +174,6 @@ class SaveSnapshot(ScriptChange):
     def seconds(self) -> float:
         """The same as etcdctl's timeout."""
         return seconds_for(self.size, base=600)
-
-
-@dataclass(frozen=True)
-class SaveSnapshotAlongside(SaveSnapshot):
-    """Like SaveSnapshot, but other changes on the host do not wait for it. It writes only to its own directory."""
-
-    has_begun: threading.Event = field(default_factory=threading.Event, kw_only=True, compare=False, repr=False)
-    """Set once it no longer has to wait for other changes."""
-    planned_as = "SaveSnapshot"
-
-    def do(self, shell: Shell) -> bool:
-        shell.run(harmless("#: check that this run has the host's lock\ntrue"), seconds=30, change=True)
-        self.has_begun.set()
-        return self._run_script(shell, is_exclusive=False)
 
 
 def snapshot_status(path: str) -> str:

@@ -96,7 +96,8 @@ class ScriptChange(Change[Shell]):
         return f"#: the change: check, apply if needed, wait until it is in effect\n{with_watch(body)}\n"
 
     def do(self, shell: Shell) -> bool:
-        return self._run_script(shell, is_exclusive=True)
+        result = shell.run(filtered(self.script(), recorded_errors), seconds=self.script_seconds, change=True)
+        return self._read_reply(result.exit, result.stdout, result.stderr)
 
     def do_with(self, shell: Shell, later: Sequence[ScriptChange]) -> Iterator[bool]:
         """Run the scripts in one command, each in a subshell. The first that fails ends the command."""
@@ -110,10 +111,6 @@ class ScriptChange(Change[Shell]):
         for change, output in zip(changes, outputs, strict=False):
             yield change._read_reply(0, output, "")
         yield changes[len(outputs)]._read_reply(result.exit, last_output, result.stderr.rpartition(f"{_NEXT}\n")[2])
-
-    def _run_script(self, shell: Shell, *, is_exclusive: bool) -> bool:
-        result = shell.run(filtered(self.script(), recorded_errors), seconds=self.script_seconds, change=is_exclusive)
-        return self._read_reply(result.exit, result.stdout, result.stderr)
 
     def _read_reply(self, exit_code: int, stdout: str, stderr: str) -> bool:
         """Return whether the script had to act. Raises ChangeFailedError if it has failed."""

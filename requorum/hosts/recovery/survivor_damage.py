@@ -4,7 +4,7 @@ Invariant: no join waits for the inspection, and the recovery does not finish be
 pending, and any damage that it has found, so that holds for a resumed run too.
 
 A backup on the member's host is inspected, because etcd does not write to that. A comparison with the backup cannot
-show this damage, since both have it.
+show this damage, since both have it. If the run fetches that backup, the inspection reads its archives.
 """
 
 import os
@@ -22,14 +22,16 @@ from requorum.common.text import size
 from requorum.common.wording import as_sentence, command, lines
 from requorum.etcd.storage.errors import DataError
 from requorum.hosts.recovery.background import Background
+from requorum.hosts.recovery.backups.fetch import await_archive, find_fetch
 from requorum.hosts.recovery.fixtures.cluster import Cluster
 from requorum.hosts.recovery.run import Run
 from requorum.hosts.recovery.survivor_comparison import find_in_last_copy
 from requorum.hosts.storage import wal_cache
-from requorum.hosts.survey.damage import find_damage
+from requorum.hosts.survey.damage import Packed, find_damage, find_damage_in_archives
 from requorum.offline.local_disk import measure_locally
 from requorum.remote import LocalDiskFullError, Remote, RemoteError, temp_directory
 from requorum.remote.temp_dir import CONTROL_NODE_LABEL
+from requorum.run.change import ChangeFailedError
 from requorum.run.damage import describe_damaged_source
 from requorum.run.verdict import Verdict
 lazy from requorum.remote.ssh_commands import archive_commands
@@ -37,7 +39,7 @@ lazy from requorum.remote.ssh_commands import archive_commands
 RESERVE = 32 << 20
 """The bytes that an inspection leaves free for the journal and the report."""
 _COPIES_BESIDE_JOINS = 3
-"""The data, the database as it was compressed for a slow link, and the backups that are fetched meanwhile."""
+"""The data, its compressed form, and the other backups that are fetched meanwhile."""
 
 
 @dataclass(frozen=True)
@@ -49,9 +51,6 @@ class _Backup:
     wal_dir: str
     size: int
     """An estimate of the bytes in both."""
-
-    def find_damage(self, remote: Remote) -> str:
-        return find_damage(remote, self.database, self.wal_dir, self.size, is_copy=True)
 
 
 class SurvivorInspection:
@@ -79,7 +78,9 @@ class SurvivorInspection:
                 room = measure_locally(tempfile.gettempdir())
                 # A full disk would fail the steps that read data or write the journal.
                 if backup and room.has_space_for(_COPIES_BESIDE_JOINS * backup.size + RESERVE):
-                    self._started[host] = run.resource(Background, Background).start(host, backup.find_damage)
+                    self._started[host] = run.resource(Background, Background).start(
+                        host, partial(self._find_damage, backup)
+                    )
 
     def finish(self) -> None:
         """Wait for the result. Data that cannot be inspected adds to `tasks`, and is no error."""
@@ -130,7 +131,7 @@ class SurvivorInspection:
             if backup:
                 wal_cache.forget_all()  # The survey's copies would take the room for the same segments.
                 self._require_room(backup)
-                return backup.find_damage(self._run.remotes[host])
+                return self._find_damage(backup, self._run.remotes[host])
             reason = "Its backup is gone." if host in self._run.reached else "The host is unreachable."
         except LocalDiskFullError as error:
             reason = f"TMPDIR on the control node has no room for it: {as_sentence(error.found)}"
@@ -141,6 +142,22 @@ class SurvivorInspection:
         summary = f"The data of {host}, from which the cluster continues, was not inspected for damage. {reason}"
         self.tasks.append(lines(summary, self._advise_inspection(backup) if backup else ""))
         return ""
+
+    def _find_damage(self, backup: _Backup, remote: Remote) -> str:
+        """Return what `inspect` finds wrong with a backup's keys. Raises RemoteError and DataError."""
+        database_fetch = find_fetch(self._run, backup.host, backup.database)
+        wal_fetch = find_fetch(self._run, backup.host, backup.wal_dir)
+        if database_fetch is None or wal_fetch is None:
+            return find_damage(remote, backup.database, backup.wal_dir, backup.size, is_copy=True)
+        try:
+            database_archive = await_archive(self._run, database_fetch, remote)
+            wal_archive = await_archive(self._run, wal_fetch, remote)
+        except ChangeFailedError as error:
+            raise DataError(str(error)) from error
+        return find_damage_in_archives(
+            Packed(database_archive, posixpath.relpath(backup.database, database_fetch.place)),
+            Packed(wal_archive, posixpath.relpath(backup.wal_dir, wal_fetch.place)),
+        )
 
     def _require_room(self, backup: _Backup) -> None:
         """Raise LocalDiskFullError if the inspection could fill the disk of the journal. On any other, it is just tried."""

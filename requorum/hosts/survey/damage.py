@@ -5,16 +5,20 @@ final. That would prolong the outage with large data, which `recovery/survivor_d
 """
 
 from concurrent.futures import wait
+from contextlib import ExitStack
 from contextvars import copy_context
-from dataclasses import replace
+from dataclasses import dataclass, replace
+from pathlib import Path, PurePosixPath
 
 from requorum.common.threads import start_daemon
 from requorum.etcd.storage.errors import DataError
 from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.storage import wal_cache
 from requorum.hosts.storage.member_data import fetch_database
-from requorum.offline.backups.snapshot_file import as_clause
+from requorum.offline.backups.snapshot_file import SnapshotError, as_clause
 from requorum.remote import LocalDiskFullError, Remote, RemoteError, temp_directory
+lazy from requorum.offline.backups.unpack import Unpacker
+lazy from requorum.offline.salvage.input_files import map_segment
 lazy from requorum.offline.salvage.inspection.member import find_database_damage
 
 SMALL_BYTES = 8 << 20
@@ -41,6 +45,37 @@ def find_damage(remote: Remote, database: str, wal_dir: str, size: int = 0, *, i
         except Exception:
             wait([fetching])  # It still needs its directory, and the journal.
             raise
+
+
+@dataclass(frozen=True, slots=True)
+class Packed:
+    """A file or a directory in a fetched archive."""
+
+    archive: Path
+    name: str
+
+
+def find_damage_in_archives(database: Packed, wal_dir: Packed) -> str:
+    """Return `find_damage` for a backup that has been fetched. Raises LocalDiskFullError and DataError."""
+    with temp_directory() as directory, ExitStack() as opened:
+        image = directory / "db"
+
+        def select(name: str, _head: bytes) -> Path | None:
+            path = PurePosixPath(name)
+            if path == PurePosixPath(database.name):
+                return image
+            is_segment = path.parent == PurePosixPath(wal_dir.name) and path.suffix == ".wal"
+            return directory / path.name if is_segment else None
+
+        try:
+            for archive in {database.archive, wal_dir.archive}:
+                Unpacker(archive.name, select).extract(archive, "Unpack the backup")
+        except SnapshotError as error:
+            raise DataError(str(error)) from error
+        segments = [(path.name, map_segment(path, opened)) for path in sorted(directory.glob("*.wal"))]
+        if not segments or not image.exists():
+            raise DataError(f"{database.archive.name} lacks the database or the WAL")
+        return find_database_damage(image, segments)
 
 
 def needs_early_inspection(facts: HostFacts) -> bool:

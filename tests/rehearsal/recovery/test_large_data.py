@@ -1,4 +1,4 @@
-"""The usual Kubernetes recovery: the database is large, so its copies are bumped, saved and fetched in the background."""
+"""The usual Kubernetes recovery: the database is large, so its copies are bumped and fetched in the background."""
 
 import json
 import random
@@ -10,7 +10,7 @@ import pytest
 
 from lab import Lab, LabError, wait, writer
 from lab.writer import Write
-from requorum.audit.journal.records import BackupVerified, ChangeEnded, Noted
+from requorum.audit.journal.records import BackupVerified, Noted
 from requorum.audit.plan_comparison import compare
 from requorum.etcd.bump import MARGIN
 from requorum.hosts.changes import sandbox
@@ -28,9 +28,7 @@ from tests.rehearsal.helpers.bumps import (
     lowest_revision,
     writing,
 )
-from tests.rehearsal.helpers.hazards import wrap_etcdctl
 from tests.rehearsal.helpers.interruptions import At, kill
-from tests.rehearsal.helpers.journals import step_name
 from tests.rehearsal.helpers.killed_runs import entries
 from tests.rehearsal.helpers.runbook_runs import (
     Done,
@@ -48,10 +46,6 @@ EXPORTS = ("| cksum", "next_page")
 UNCOMMITTED = b"/registry/pods/default/uncommitted"
 DATA_ARCHIVE = f"{SURVIVOR}.example.com-data.tar.gz"
 SNAPSHOT_ARCHIVE = f"{SURVIVOR}.example.com-snapshot-after.tar.gz"
-FIRST_SNAPSHOT_FAILS = """#!/bin/sh
-case "$*" in *"snapshot save"*) ! mkdir /run/failed-once 2>/dev/null || exit 1;; esac
-exec /usr/bin/etcdctl.real "$@"
-"""
 
 
 def lose_quorum(lab: Lab) -> list[Write]:
@@ -80,12 +74,6 @@ def commands_of(done: Done) -> str:
     return "\n".join(record.get("command", "") for record in records)
 
 
-def snapshot_results(done: Done) -> list[tuple[str, str]]:
-    """Return the step and the result of each attempt to save a snapshot."""
-    ended = [entry.record for entry in entries(done) if isinstance(entry.record, ChangeEnded)]
-    return [(step_name(change.step), change.result) for change in ended if "snapshot save" in change.shown]
-
-
 def assert_whole(lab: Lab, writes: list[Write], done: Done) -> None:
     assert_recovered(done, "lost")
     assert_fully_compared(done)
@@ -93,7 +81,6 @@ def assert_whole(lab: Lab, writes: list[Write], done: Done) -> None:
     assert UNCOMMITTED in writer.read_all(lab, SURVIVOR)
     assert bumps_on(lab, LOST[0]) == 1
     assert not list(lab.data_directory(SURVIVOR).glob("*-bump.*")), "a staged copy is left"
-    assert find_fault(done.copies / SNAPSHOT_ARCHIVE) == ""
     assert left_behind(lab) == []
 
 
@@ -125,20 +112,24 @@ def test_no_copy_keeps_the_cluster_down_and_no_key_is_exported(labs: Labs, tmp_p
     assert ADOPTED in commands, done.output
     assert [text for text in EXPORTS if text in commands] == []
     assert lowest_revision(load) > MARGIN, "a client was served before the bump"
-    assert snapshot_results(done) == [("join", "done"), ("fresh_snapshot", "held")]
+    assert find_fault(done.copies / SNAPSHOT_ARCHIVE) == ""
     assert_data_fetched_after_the_first_write(done)
 
 
-def test_faults_in_the_background_cost_only_time(lab3: Lab) -> None:
-    """The sandbox of the early copy is killed, and the early snapshot fails. Later steps make both again."""
+def test_a_fault_in_the_background_costs_only_time_and_the_data_is_fetched_once(lab3: Lab) -> None:
+    """The sandbox of the early copy is killed, so a later step makes that copy again."""
     writes = lose_quorum(lab3)
-    wrap_etcdctl(lab3, FIRST_SNAPSHOT_FAILS)
     kill_first_sandbox = f"until pid=$(pidof -s {sandbox.NAME}); do sleep 0.01; done; kill -9 $pid"
     lab3.run(SURVIVOR, "cat > /root/kill-sandbox && systemd-run bash /root/kill-sandbox", stdin=kill_first_sandbox)
     done = run(lab3)
     assert_whole(lab3, writes, done)
     assert ADOPTED not in commands_of(done)
-    assert snapshot_results(done) == [("join", "failed"), ("fresh_snapshot", "done")]
+    assert_data_fetched_after_the_first_write(done)
+    assert "finish_inspection" in done.passed_steps
+    assert "was not inspected" not in done.flat
+    assert "Fetch the database" not in commands_of(done)
+    assert not (done.copies / SNAPSHOT_ARCHIVE).exists()
+    lab3.run(SURVIVOR, "test -s /backup/etcd-snapshot-after-*/snapshot.db")
 
 
 def test_an_abort_discards_the_early_copy(lab3: Lab) -> None:

@@ -81,7 +81,7 @@ class _Ledger:
     def list_unfetched(self, survivor: str = "") -> list[FetchPending]:
         """Return the wanted backups that are missing. Without a final snapshot, that includes those of `survivor`."""
         wanted = self.wanted
-        if not any(fetch.copy.endswith(f"-{FINAL_SNAPSHOT}.tar.gz") for fetch in wanted):
+        if not any(fetch.copy.endswith(f"-{FINAL_SNAPSHOT}.tar.gz") for fetch in self.pending.values()):
             wanted += [fetch for fetch in self.pending.values() if fetch.is_redundant and fetch.host == survivor]
         return [fetch for fetch in wanted if fetch.copy not in self.fetched]
 
@@ -189,6 +189,20 @@ def fetch_later(executor: Executor, run: Run, host: str, copies: list[Copy]) -> 
             executor.apply([_Fetcher(run, run.journal).change(pending)])
 
 
+def find_fetch(run: Run, host: str, path: str) -> FetchPending | None:
+    """Return the fetch that brings this path of a host's backup to the control node; None if this run has none."""
+    for fetch in _Ledger(run.journal.path).refresh().wanted:
+        if fetch.host == host and PurePosixPath(path).is_relative_to(fetch.place):
+            return fetch
+    return None
+
+
+def await_archive(run: Run, fetch: FetchPending, shell: Shell) -> Path:
+    """Return a fetch's verified archive, and fetch it unless another thread does. Raises as `FetchTree.download` does."""
+    _Fetcher(run, run.journal).complete(fetch, shell)
+    return run.copies.path_of(fetch.copy)
+
+
 def finish_fetches(executor: Executor, run: Run) -> None:
     """Complete this run's fetches, and fetch the copies that earlier runs of the recovery have made.
 
@@ -210,7 +224,7 @@ def finish_fetches(executor: Executor, run: Run) -> None:
     executor.apply([fetcher.change(fetch) for fetch in ledger.wanted if not is_done or fetch.step == run.step])
     left = [f"{fetch.host}:{fetch.place}" for fetch in ledger.pending.values() if fetch.is_redundant]
     if left and run.changes:
-        text = lines("These copies stay on their hosts, because the final snapshot has their committed writes:", *left)
+        text = lines("These copies stay on their hosts, because a fetched backup has the recovered data:", *left)
         run.journal.add(Noted(run.step, "", text))
 
 

@@ -1,11 +1,14 @@
-"""Decide which of a recovery's large backups need not be fetched, because its final snapshot has the same history.
+"""Decide which of a recovery's large backups need not be fetched, so that a history crosses the link once.
+
+The backup that stands for the others is the final snapshot. If the survivor's data has to be fetched anyway, for its
+inspection, that copy takes the snapshot's place.
 
 Invariant: a copy is redundant only if this run has read the data in it, and has found that to be part of the kept history.
 """
 
 from requorum.hosts.diagnosis.assessment.hosts import DataStatus
 from requorum.hosts.recovery.discarded.rules import find_discarding_hosts
-from requorum.hosts.recovery.roles import Role
+from requorum.hosts.recovery.roles import Role, uninspected_hosts
 from requorum.hosts.recovery.run import Run
 from requorum.run.verdict import Verdict
 
@@ -16,9 +19,14 @@ _WITH_FINAL_SNAPSHOT = (Verdict.LOST, Verdict.UNFINISHED, Verdict.DEGRADED, Verd
 
 def is_redundant(run: Run, host: str, label: str) -> bool:
     """Return whether a copy stays on its host. If a run may discard any write, all of its copies are fetched."""
-    if run.inventory.backup.fetch is not True or label == FINAL_SNAPSHOT:
+    if run.inventory.backup.fetch is not True:
         return False
     diagnosis = run.current_diagnosis
+    is_copy_inspected = diagnosis.verdict is Verdict.LOST and diagnosis.survivor in run.hosts(uninspected_hosts)
+    if label == FINAL_SNAPSHOT:
+        return is_copy_inspected
+    if is_copy_inspected and host == diagnosis.survivor:
+        return False
     has_final_snapshot = diagnosis.verdict in _WITH_FINAL_SNAPSHOT and bool(run.hosts(Role.SURVIVOR))
     if not has_final_snapshot or diagnosis.lacks_login:
         return False

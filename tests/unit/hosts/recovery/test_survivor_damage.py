@@ -1,8 +1,10 @@
 """Large data is inspected beside the joins. Damage keeps the recovery unfinished, and any other failure is a task."""
 
 import errno
+import io
 import os
 import subprocess
+import tarfile
 import threading
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack
@@ -12,15 +14,19 @@ from typing import Any
 
 import pytest
 
+from requorum.audit.journal.file import Journal
 from requorum.cli import main
 from requorum.common.decisions import Decisions
 from requorum.common.threads import start_daemon
+from requorum.hosts.changes.fetch import FetchTree
 from requorum.hosts.diagnosis.verdict.diagnose import diagnose
 from requorum.hosts.facts.marker import Marker, parse
+from requorum.hosts.operations.backup import data_copies, snapshot_copy
 from requorum.hosts.operations.marker import mark_damage
 from requorum.hosts.plugin.targets import targets
 from requorum.hosts.recovery import survivor_damage
 from requorum.hosts.recovery.background import Background
+from requorum.hosts.recovery.backups.fetch import fetch_later, finish_fetches
 from requorum.hosts.recovery.fixtures.cluster import Cluster
 from requorum.hosts.recovery.run import Run
 from requorum.hosts.recovery.survivor_damage import SurvivorInspection, inspection_of
@@ -98,6 +104,39 @@ def test_a_wrong_value_asks_for_a_rescue(situation: Situation, backed_up: Prepar
 def test_intact_data_leaves_nothing_to_do(situation: Situation, backed_up: Prepare) -> None:
     inspection = inspect(backed_up(situation))
     assert (inspection.problems, inspection.tasks, inspection.acceptance_note) == ([], [], "")
+
+
+@pytest.mark.parametrize("situation", [DAMAGED, INTACT], ids=["damaged", "intact"])
+def test_a_backup_that_the_run_fetches_crosses_the_link_once(
+    situation: Situation, backed_up: Prepare, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    add_record = Journal.add
+    cluster = backed_up(situation)
+    monkeypatch.setattr(Journal, "add", add_record)  # The fake hosts have turned the journal off.
+    run, facts = cluster.run, cluster.survivor.surveyed
+    [copy] = data_copies(facts, cluster.backup)
+    run.backup_folder.mkdir(parents=True)
+    transfers = []
+
+    def download(change: FetchTree, *arguments: Any) -> str:
+        transfers.append(change.source)
+        with tarfile.open(change.to, "w:gz") as archive:
+            for path, content in situation.member(facts.name).files(facts.name, ".").items():
+                entry = tarfile.TarInfo(path)
+                entry.size = len(content)
+                archive.addfile(entry, io.BytesIO(content))
+        return "0" * 64
+
+    monkeypatch.setattr(FetchTree, "download", download)
+    monkeypatch.setattr(damage, "fetch_database", lambda *arguments: pytest.fail("a second transfer"))
+    executor = run.executor("back_up_data")
+    fetch_later(executor, run, facts.name, [copy, snapshot_copy(facts, cluster.backup, "after")])
+    inspection = inspect(cluster)
+    finish_fetches(executor, run)
+
+    assert transfers == [str(copy.place)]
+    assert inspection.tasks == []
+    assert (OTHER_WRITES in inspection.damage) is (situation is DAMAGED)
 
 
 def test_accepted_damage_is_noted(backed_up: Prepare) -> None:
