@@ -14,7 +14,7 @@ from typing import IO, BinaryIO, cast
 from requorum.common.files import Digest, sha256_of, start_writing_out
 from requorum.common.parsing.backup_names import SUMS
 
-_BLOCK = 4 << 20
+_BLOCK = 1 << 20
 _WAITING_BLOCKS = 3
 _WRITE_OUT_BYTES = 32 << 20
 

@@ -270,6 +270,8 @@ def _has_only_zeros(content: Content, start: int) -> bool:
         chunk = content[at : at + len(zeros)]
         if chunk != zeros and chunk.strip(b"\0"):
             return False
+        if (at - start) % BATCH < len(zeros):
+            release(content)
     return True
 
 
