@@ -81,6 +81,7 @@ def assert_whole(lab: Lab, writes: list[Write], done: Done) -> None:
     assert UNCOMMITTED in writer.read_all(lab, SURVIVOR)
     assert bumps_on(lab, LOST[0]) == 1
     assert not list(lab.data_directory(SURVIVOR).glob("*-bump.*")), "a staged copy is left"
+    assert find_fault(done.copies / SNAPSHOT_ARCHIVE) == ""
     assert left_behind(lab) == []
 
 
@@ -112,11 +113,27 @@ def test_no_copy_keeps_the_cluster_down_and_no_key_is_exported(labs: Labs, tmp_p
     assert ADOPTED in commands, done.output
     assert [text for text in EXPORTS if text in commands] == []
     assert lowest_revision(load) > MARGIN, "a client was served before the bump"
-    assert find_fault(done.copies / SNAPSHOT_ARCHIVE) == ""
     assert_data_fetched_after_the_first_write(done)
 
 
-def test_a_fault_in_the_background_costs_only_time_and_the_data_is_fetched_once(lab3: Lab) -> None:
+def test_data_without_pending_writes_is_fetched_once(lab3: Lab) -> None:
+    with closing(lab3.client(SURVIVOR, 30)) as client:
+        for number in range(10):
+            client.put(b"/large/%d" % number, random.Random(number).randbytes(1_000_000))
+    writes = written(lab3, 20)
+    lab3.break_hosts([lab3.host(name) for name in LOST], "destroyed")
+    done = run(lab3, is_watched=False)
+    assert_recovered(done, "lost")
+    assert_cluster_complete(lab3, writes)
+    assert_data_fetched_after_the_first_write(done)
+    assert "finish_inspection" in done.passed_steps
+    assert "was not inspected" not in done.flat
+    assert "Fetch the database" not in commands_of(done)
+    assert not (done.copies / SNAPSHOT_ARCHIVE).exists()
+    lab3.run(SURVIVOR, "test -s /backup/etcd-snapshot-after-*/snapshot.db")
+
+
+def test_a_fault_in_the_background_costs_only_time(lab3: Lab) -> None:
     """The sandbox of the early copy is killed, so a later step makes that copy again."""
     writes = lose_quorum(lab3)
     kill_first_sandbox = f"until pid=$(pidof -s {sandbox.NAME}); do sleep 0.01; done; kill -9 $pid"
@@ -124,12 +141,6 @@ def test_a_fault_in_the_background_costs_only_time_and_the_data_is_fetched_once(
     done = run(lab3)
     assert_whole(lab3, writes, done)
     assert ADOPTED not in commands_of(done)
-    assert_data_fetched_after_the_first_write(done)
-    assert "finish_inspection" in done.passed_steps
-    assert "was not inspected" not in done.flat
-    assert "Fetch the database" not in commands_of(done)
-    assert not (done.copies / SNAPSHOT_ARCHIVE).exists()
-    lab3.run(SURVIVOR, "test -s /backup/etcd-snapshot-after-*/snapshot.db")
 
 
 def test_an_abort_discards_the_early_copy(lab3: Lab) -> None:

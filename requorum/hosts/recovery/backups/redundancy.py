@@ -1,7 +1,7 @@
 """Decide which of a recovery's large backups need not be fetched, so that a history crosses the link once.
 
 The backup that stands for the others is the final snapshot. If the survivor's data has to be fetched anyway, for its
-inspection, that copy takes the snapshot's place.
+inspection, that copy takes the snapshot's place, provided that a restore would get the same data from it.
 
 Invariant: a copy is redundant only if this run has read the data in it, and has found that to be part of the kept history.
 """
@@ -22,10 +22,9 @@ def is_redundant(run: Run, host: str, label: str) -> bool:
     if run.inventory.backup.fetch is not True:
         return False
     diagnosis = run.current_diagnosis
-    is_copy_inspected = diagnosis.verdict is Verdict.LOST and diagnosis.survivor in run.hosts(uninspected_hosts)
     if label == FINAL_SNAPSHOT:
-        return is_copy_inspected
-    if is_copy_inspected and host == diagnosis.survivor:
+        return _is_copy_fetched_instead(run)
+    if host == diagnosis.survivor and _is_copy_fetched_instead(run):
         return False
     has_final_snapshot = diagnosis.verdict in _WITH_FINAL_SNAPSHOT and bool(run.hosts(Role.SURVIVOR))
     if not has_final_snapshot or diagnosis.lacks_login:
@@ -35,6 +34,18 @@ def is_redundant(run: Run, host: str, label: str) -> bool:
     if not run.inventory.etcd.keep_tail:
         return False
     return _has_known_data(run, host)
+
+
+def _is_copy_fetched_instead(run: Run) -> bool:
+    """Return whether the survivor's copy takes the place of the final snapshot."""
+    diagnosis = run.current_diagnosis
+    if diagnosis.verdict is not Verdict.LOST or diagnosis.survivor not in run.hosts(uninspected_hosts):
+        return False  # No inspection fetches that copy.
+    data = run.reached[diagnosis.survivor].data
+    # A restore reads only the copy's database, and not its WAL.
+    if data is None or data.unapplied_writes != 0 or data.may_switch_auth:
+        return False
+    return data.last_keepable_index <= data.last_committed  # An uncommitted entry may change a user or a lease.
 
 
 def _has_known_data(run: Run, host: str) -> bool:

@@ -114,6 +114,7 @@ def test_a_backup_that_the_run_fetches_crosses_the_link_once(
     cluster = backed_up(situation)
     monkeypatch.setattr(Journal, "add", add_record)  # The fake hosts have turned the journal off.
     run, facts = cluster.run, cluster.survivor.surveyed
+    run.survey[facts.name] = replace(facts, data=replace(facts.data, unapplied_writes=0))
     [copy] = data_copies(facts, cluster.backup)
     run.backup_folder.mkdir(parents=True)
     transfers = []

@@ -12,7 +12,7 @@ from requorum.hosts.diagnosis.verdict.result import HostDiagnosis
 from requorum.hosts.recovery.backups.redundancy import is_redundant
 from requorum.hosts.recovery.run import Run
 from requorum.run.verdict import Verdict
-from tests.unit.builders import inventory, name, stopped, survey
+from tests.unit.builders import data, inventory, name, stopped, survey
 
 
 @pytest.fixture
@@ -27,6 +27,17 @@ def run(tmp_path):
 def test_only_the_final_snapshot_of_one_history_is_fetched(run):
     assert [is_redundant(run, name(1), label) for label in ("data", "snapshot-before")] == [True, True]
     assert not is_redundant(run, name(0), "snapshot-after")
+
+
+@pytest.mark.parametrize(
+    ("commit", "unapplied", "stays"),
+    [(100, 0, "snapshot-after"), (100, 1, "data"), (100, None, "data"), (99, 0, "data")],
+)
+def test_an_inspected_copy_replaces_the_snapshot_only_if_its_database_has_every_write(run, commit, unapplied, stays):
+    survivor = stopped(0, replace(data(0, commit=commit), unapplied_writes=unapplied))
+    run.survey = survey(replace(survivor, database_damage=None), stopped(1), stopped(2))
+    run.diagnosis = replace(run.diagnosis, verdict=Verdict.LOST, members=(name(0),), joiners=(name(1), name(2)))
+    assert [label for label in ("data", "snapshot-after") if is_redundant(run, name(0), label)] == [stays]
 
 
 @pytest.mark.parametrize("fetch", ["all", "before"])
