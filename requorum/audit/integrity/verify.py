@@ -86,6 +86,8 @@ class Verification:
     has_key_expired: bool = False
     """The allowed signers accept the key for the time of the run, but no longer."""
     findings: list[Finding] = field(default_factory=list)
+    unmet: list[Finding] = field(default_factory=list)
+    """Those findings that only say that the seal lacks the digest or the signer that the caller requires."""
     unchecked: list[str] = field(default_factory=list)
     """What should have been checked and could not be, as sentences."""
     not_covered: list[str] = field(default_factory=list)
@@ -104,6 +106,10 @@ class Verification:
 
     def add(self, kind: str, path: str, detail: str = "") -> None:
         self.findings.append(Finding(kind, path, detail))
+
+    def add_unmet(self, path: str, detail: str) -> None:
+        self.add("mismatch", path, detail)
+        self.unmet.append(self.findings[-1])
 
 
 def verify(directory: Path, *, digest: str = "", allowed_signers: Path | None = None) -> Verification:
@@ -134,7 +140,7 @@ def verify(directory: Path, *, digest: str = "", allowed_signers: Path | None = 
     verification.is_anchored = bool(digest) and digest == verification.digest
     if digest and not verification.is_anchored:
         if SEAL in names:
-            verification.add("mismatch", SEAL, f"its digest is not the given one, {digest}")
+            verification.add_unmet(SEAL, f"its digest is not the given one, {digest}")
         else:
             verification.add("removed", SEAL, "a digest was given, so there was a seal")
     return verification
@@ -272,7 +278,7 @@ def _check_signature(
         if is_present:
             verification.add("added", SIGNATURE, "the seal was not signed")
         if allowed:
-            verification.add("mismatch", SEAL, "it is unsigned, but --allowed-signers requires a signature")
+            verification.add_unmet(SEAL, "it is unsigned, but --allowed-signers requires a signature")
         return
     if not is_present:
         verification.add("removed", SIGNATURE, f"the seal was signed by {seal.signer}")
@@ -294,7 +300,7 @@ def _check_signature(
                     )
                 verification.has_key_expired = bool(verification.principal)
             if not verification.principal:
-                verification.add("mismatch", SIGNATURE, f"{allowed} does not allow the key {signer} to sign seals")
+                verification.add_unmet(SIGNATURE, f"{allowed} does not allow the key {signer} to sign seals")
 
 
 def _check_unsealed(directory: Path, names: set[str], verification: Verification) -> None:

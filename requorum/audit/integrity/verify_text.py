@@ -17,6 +17,10 @@ _HEADLINES = {
     Status.UNSEALED: "{directory} has no seal. What could be checked is consistent.",
     Status.UNUSABLE: "{directory} could not be checked completely.",
 }
+_OTHER_SEAL = (
+    "No difference was found between {directory} and its seal, but that seal lacks the digest or the signer that you "
+    "require. Check the value that you gave. If it is right, this is another run, or the files were sealed again."
+)
 
 
 def describe_finding(finding: Finding) -> str:
@@ -30,6 +34,8 @@ def describe_verification(directory: Path, verification: Verification) -> str:
 
 def rows_of(directory: Path, verification: Verification) -> list[tuple[str, str]]:
     """Return the labels and texts that follow the findings. The last one is the result."""
+    if verification.findings and verification.findings == verification.unmet:
+        return [*_facts(verification), ("MISMATCH", _OTHER_SEAL.format(directory=directory))]
     headline = _HEADLINES[verification.status].format(directory=directory)
     if verification.absent_copies and verification.status is Status.INTACT:
         headline = f"The run's own files are as {directory}/{SEAL} records them. Fetched files were not checked."

@@ -183,6 +183,17 @@ def test_a_complete_forgery_fails_against_the_digest_or_the_signers(signed: Path
     assert verify(signed, allowed_signers=allow(key, 'namespaces="git"')).status is Status.DAMAGED
 
 
+@pytest.mark.parametrize(("is_edited", "word"), [(False, "MISMATCH"), (True, "DAMAGED")])
+def test_intact_files_under_another_seal_are_not_called_damaged(
+    signed: Path, tmp_path: Path, capsys: pytest.CaptureFixture[str], is_edited: bool, word: str
+) -> None:
+    if is_edited:
+        (signed / "report.html").write_text("edited", encoding="utf-8")
+    for option in ("--digest=" + "0" * 64, f"--allowed-signers={allow(make_key(tmp_path / word))}"):
+        assert cli.main(["verify", str(signed), option]) == 1
+        assert re.findall(r"(?m)^[A-Z]+", capsys.readouterr().out) == [word]
+
+
 def test_a_signature_that_cannot_be_checked_is_no_success(signed: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("PATH", str(signed))
     assert verify(signed).status is Status.UNUSABLE
