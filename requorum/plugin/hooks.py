@@ -53,7 +53,7 @@ def pytest_configure(config: pytest.Config) -> None:
         if config.option.collectonly:
             config.pluginmanager.import_plugin("requorum.plugin.listing")
         if config.option.inventory or not config.option.collectonly:
-            asked = mode, *options.request_of(config)
+            asked = mode, *options.request_of(config, mode)
     with quick_imports():  # The first use of these two modules imports the rest of the plugin.
         config.pluginmanager.register(fixtures)
         start_controller = activation.start_controller

@@ -284,7 +284,7 @@ def _find_project(config: pytest.Config) -> str:
     return "" if (here / project).resolve() == here else str(project)
 
 
-def request_of(config: pytest.Config) -> tuple[Request, Inventory]:
+def request_of(config: pytest.Config, mode: Mode) -> tuple[Request, Inventory]:
     """Return the request, and its one inventory with the flags merged into it. Raises UsageError."""
     given: list[str] = config.option.inventory or []
     if not given:
@@ -338,6 +338,9 @@ def request_of(config: pytest.Config) -> tuple[Request, Inventory]:
         assume_lost=_assumed_losses(config, inventory),
         identities=tuple(map(str, identities)),
     )
+    if mode == "checks" and os.path.isabs(given[0]):
+        # The commands that a scheduled check prints are pasted in another directory, and need its record of the cluster.
+        request = replace(request, reports=str(reports_of(config)))
     inventory = with_own_steps(inventory.with_identities(identities), config)
     return request, with_decisions(inventory, decisions)
 

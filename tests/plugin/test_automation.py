@@ -50,6 +50,14 @@ def test_refusals_and_their_verification(tmp_path: Path) -> None:
     assert (finding["kind"], finding["path"]) == ("changed", "report.html")
 
 
+def test_the_advice_of_a_scheduled_check_names_its_reports(tmp_path: Path) -> None:
+    inventory(tmp_path, "prod")
+    for path, names_reports in ((tmp_path / "prod.yaml", True), ("prod.yaml", False)):
+        advice = "\n".join(document_of(tmp_path, f"check -i {path}", 1)["next"])
+        assert f"-i {path}" in advice
+        assert (f"--reports {tmp_path / 'reports'}" in advice) is names_reports
+
+
 def test_unreachable_clusters_replace_the_metrics_and_the_older_checks(tmp_path: Path, metrics: Path) -> None:
     for others, exit in (("", 1), ("none.yaml none.yaml", 4)):
         metrics.write_text(HEALTHY)

@@ -117,7 +117,7 @@ def enter(command: str, perform: Perform) -> Screen:
     def run_pytest(arguments: argparse.Namespace, plugins: object) -> int:
         config = _configure(pytest_run.pytest_arguments(arguments, *arguments.tests))
         mode = options.mode_of(config, "runbook")
-        request, inventory = options.request_of(config)
+        request, inventory = options.request_of(config, mode)
         invocation.remember(request)
         screens.append(perform(mode, request, inventory))
         return 0
