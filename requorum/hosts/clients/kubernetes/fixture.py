@@ -116,6 +116,12 @@ class ControlPlane(ClientFixture[ControlPlaneHost]):
         return [name for name in self.hosts if name in members or not self.is_stacked(name)]
 
     @property
+    def ended_by_retirement(self) -> list[str]:
+        """The hosts with a running API server whose only member is about to be retired."""
+        retiring = [name for name in self.hosts if name in self._cluster.diagnosis.retiring]
+        return [name for name in retiring if self.is_stacked(name) and API in self.surveyed(name).running]
+
+    @property
     def to_resume_on_abort(self) -> list[str]:
         """The hosts whose components an abort starts again: all but those whose only member stays fenced."""
         stopped = [name for name in self.hosts if self.surveyed(name).pending_restarts]
@@ -128,6 +134,12 @@ class ControlPlane(ClientFixture[ControlPlaneHost]):
         """Return what prevents the components on a host from being stopped, edited and started safely."""
         state = self.surveyed(name)
         problems = [*ClientHost(self._run, name).problems]
+        if name in self.ended_by_retirement and not self.serving_at_end:
+            summary = (
+                "Its API server uses only the member that is to be retired, and no other API server would be left."
+            )
+            remedy = f"List the members that stay under --etcd-servers in {state.path}, or retire fewer hosts."
+            problems.append(Problem("retire-last-api-server", name, summary, remedy))
         if name in self.to_stop or self.follows_members(name) or self._run.mode == "checks":
             problems += [
                 Problem(

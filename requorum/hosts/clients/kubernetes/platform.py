@@ -88,6 +88,11 @@ class KubernetesPlatform(Platform[Run]):
                 f"{', '.join(names)}: If --etcd-servers differs from the members, it will be edited. "
                 "Running API servers restart one at a time."
             )
+        if names := plane.ended_by_retirement:
+            lines.append(
+                f"{', '.join(names)}: The API server will stop working, because it uses only the retired member. "
+                "Take it out of the load balancer first."
+            )
         for name in plane.serving_at_end:
             if fault := plane.known_fault(name):
                 lines.append(

@@ -69,6 +69,14 @@ def test_joiner_gets_its_manifests_back_without_a_wait(tmp_path: Path) -> None:
     assert ClientHost(plan.run, name(2)).after_join() == []
 
 
+@pytest.mark.parametrize(("retiring", "codes"), [((0,), []), ((0, 1), ["retire-last-api-server"])])
+def test_a_retirement_announces_the_end_of_an_api_server_and_keeps_the_last_one(tmp_path, retiring, codes) -> None:
+    plan = Plan(tmp_path, (stacked(healthy(0)), stacked(healthy(1)), healthy(2)))
+    plan.run.adopt(replace(plan.run.current_diagnosis, retiring=names(*retiring)))
+    assert [problem.code for problem in plan.plane.problems(name(0))] == codes
+    assert any("will stop working" in text for _, text in PLATFORM.planned_changes(plan.run))
+
+
 def test_with_quorum_only_the_joiner_is_stopped(tmp_path: Path) -> None:
     plan = Plan(tmp_path, map(stacked, (healthy(0), healthy(1), emptied(2))))
     assert (plan.verdict, plan.plane.to_stop) == (Verdict.DEGRADED, [name(2)])
