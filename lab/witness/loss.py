@@ -57,7 +57,7 @@ def judge_loss(
 
 
 def is_admitted(stated: StatedLoss | None, acknowledged_at: float) -> bool:
-    """Return whether a run has said that a write of that time can be missing, with a period or with "Unknown"."""
+    """Return whether a run has said that a write of that time can be missing, with or without a period."""
     if stated is None or stated["extent"] == "none":
         return False
     if stated.get("period"):  # Earlier releases lack this field.

@@ -60,4 +60,4 @@ def _state_loss(run: BaseRun, ended: Ended) -> str:
         report = build_report([*entries, Entry(entries[-1].number + 1, utc_now(), run.controller, ended, "")])
         loss = account_of(report).answers.get("data_loss")
         return loss.headline if loss else ""
-    return "Unknown"
+    return "Possible. The journal cannot be read."
