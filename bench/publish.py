@@ -27,7 +27,7 @@ _AS_TYPED = {
     "undelete": "--undelete",
     "defragment": "--defragment",
     "restore": "--restore",
-    "restore-bumped": "--restore` with `bump_revision",
+    "restore-bumped": "--restore, with a bump",
     "replay": "--to-revision",
     "rescue": "--rescue",
     "drill": "--drill",
