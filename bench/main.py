@@ -83,7 +83,8 @@ def _measure(arguments: argparse.Namespace, folder: Path) -> int:
     runs = command.reports_directory(arguments, folder)
     runs.mkdir(parents=True, exist_ok=True)
     memory = os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE") / 2**30
-    setup = f"etcd {etcd_version(lab)}, {len(lab.hosts)} members, {os.cpu_count()} cores and {memory:.0f} GiB"
+    members = planned.MOVED if arguments.commands == ["move"] else len(lab.hosts)  # Its other hosts are spare.
+    setup = f"etcd {etcd_version(lab)}, {members} members, {os.cpu_count()} cores and {memory:.0f} GiB"
     names = [] if arguments.fill_only else [name for name in COMMANDS if name in arguments.commands]
 
     rows: list[Row] = []

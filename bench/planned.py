@@ -8,7 +8,7 @@ from bench import recoveries
 from bench.trial import CommandLeg, Trial, require
 from lab.spare_hosts import inventory_of, take_out
 
-_MOVED = 3
+MOVED = 3
 """The number of members that a move replaces."""
 
 
@@ -26,19 +26,19 @@ def drill(trial: Trial) -> CommandLeg:
 def move(trial: Trial) -> CommandLeg:
     """Move three members to three other hosts of the lab."""
     lab = trial.lab
-    require(len(lab.hosts) >= 2 * _MOVED, "`--members 7`", f"{len(lab.hosts)} hosts")
+    require(len(lab.hosts) >= 2 * MOVED, "`--members 7`", f"{len(lab.hosts)} hosts")
     trial.filled.load()
     names = [host.short for host in lab.hosts]
-    take_out(lab, names[_MOVED:])
-    inventory = inventory_of(lab, names[: 2 * _MOVED], trial.folder / "move.yaml")
-    options = ("--retire", ",".join(names[:_MOVED]), "--confirm", lab.record.spec.name, "-i", inventory)
+    take_out(lab, names[MOVED:])
+    inventory = inventory_of(lab, names[: 2 * MOVED], trial.folder / "move.yaml")
+    options = ("--retire", ",".join(names[:MOVED]), "--confirm", lab.record.spec.name, "-i", inventory)
     measured = trial.measure(partial(trial.run, "recover", *options), None, by_step=True)
-    for host in lab.hosts[_MOVED : 2 * _MOVED]:
+    for host in lab.hosts[MOVED : 2 * MOVED]:
         differences = trial.filled.differences(host)
         require(not differences, f"the store's keys on {host.name}", differences)
         with closing(lab.client(host)) as client:
             members = client.members()
-        require(len(members) == _MOVED, f"{_MOVED} members", members)
+        require(len(members) == MOVED, f"{MOVED} members", members)
     return measured.leg
 
 
