@@ -45,6 +45,9 @@ _LABELS: dict[type, str] = {
     Auth: "change of users or roles",
     V2: "v2 request",
 }
+_NO_KEYS = "entry without keys"
+_LOGIN = "login"
+_AUTH_READ = "read of authentication settings"
 
 
 @dataclass(frozen=True, slots=True)
@@ -66,6 +69,11 @@ class Tail:
     @property
     def count(self) -> int:
         return self.last - self.first + 1
+
+    @property
+    def is_read_only(self) -> bool:
+        """Whether no entry changes a key, a lease, a user or anything else that a snapshot has."""
+        return all(label in (_NO_KEYS, _LOGIN, _AUTH_READ) for label, _ in self.kinds)
 
     @property
     def writes(self) -> int:
@@ -123,10 +131,10 @@ def _label_of(request: Request) -> str:
         if request.what in ("auth enable", "auth disable"):
             return request.what
         if request.what == "authenticate":
-            return "login"
+            return _LOGIN
         if not request.is_change:
-            return "read of authentication settings"
-    return _LABELS.get(type(request), "entry without keys")
+            return _AUTH_READ
+    return _LABELS.get(type(request), _NO_KEYS)
 
 
 def _written_keys(request: Request | Operation) -> Iterable[str]:

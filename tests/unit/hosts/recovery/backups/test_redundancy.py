@@ -7,6 +7,7 @@ import pytest
 
 from requorum.common.decisions import Decisions
 from requorum.etcd.storage.data_dir import DataDir
+from requorum.etcd.storage.uncommitted import Tail
 from requorum.hosts.diagnosis.assessment.hosts import Assessment, DataStatus
 from requorum.hosts.diagnosis.verdict.result import HostDiagnosis
 from requorum.hosts.recovery.backups.redundancy import is_redundant
@@ -30,11 +31,19 @@ def test_only_the_final_snapshot_of_one_history_is_fetched(run):
 
 
 @pytest.mark.parametrize(
-    ("commit", "unapplied", "stays"),
-    [(100, 0, "snapshot-after"), (100, 1, "data"), (100, None, "data"), (99, 0, "data")],
+    ("uncommitted", "unapplied", "stays"),
+    [
+        ("entry without keys", 0, "snapshot-after"),
+        ("entry without keys", 1, "data"),
+        ("entry without keys", None, "data"),
+        ("change of users or roles", 0, "data"),
+    ],
 )
-def test_an_inspected_copy_replaces_the_snapshot_only_if_its_database_has_every_write(run, commit, unapplied, stays):
-    survivor = stopped(0, replace(data(0, commit=commit), unapplied_writes=unapplied))
+def test_an_inspected_copy_replaces_the_snapshot_only_if_its_database_has_every_write(
+    run, uncommitted, unapplied, stays
+):
+    tail = Tail(100, 100, kinds=((uncommitted, 1),))
+    survivor = stopped(0, replace(data(0), tail=tail, unapplied_writes=unapplied))
     run.survey = survey(replace(survivor, database_damage=None), stopped(1), stopped(2))
     run.diagnosis = replace(run.diagnosis, verdict=Verdict.LOST, members=(name(0),), joiners=(name(1), name(2)))
     assert [label for label in ("data", "snapshot-after") if is_redundant(run, name(0), label)] == [stays]
