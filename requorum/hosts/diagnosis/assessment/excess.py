@@ -296,10 +296,8 @@ def _is_unrelated(facts: HostFacts, kept: Kept) -> bool:
 
 def _describe_keyless_loss(facts: HostFacts, kept: Kept) -> str:
     """Return a list item about the users, roles and leases that only a database has; empty if there are none."""
-    if facts.keyless is None:
+    if facts.keyless is None or _has_new_database(facts):
         return ""
-    if stored_revision(facts) <= 1 and facts.keyless.is_empty:
-        return ""  # etcd creates such a database when it starts without data.
     member = kept.best
     index = stored_index(facts)
     if kept.candidate and kept.candidate.consistent_index < index <= kept.candidate.last_kept:
@@ -318,6 +316,11 @@ def _describe_keyless_loss(facts: HostFacts, kept: Kept) -> str:
     return describe_keyless(member.name, facts.name, lacking)
 
 
+def _has_new_database(facts: HostFacts) -> bool:
+    """Return whether a member has the empty database that etcd creates if it finds none. That says nothing about its history."""
+    return stored_revision(facts) <= 1 and facts.keyless is not None and facts.keyless.is_empty
+
+
 def _last_kept_index(kept: Kept) -> int:
     if kept.candidate:
         return kept.candidate.last_kept
@@ -326,6 +329,8 @@ def _last_kept_index(kept: Kept) -> int:
 
 def _describe_later_users(facts: HostFacts, member: HostFacts) -> str:
     """Return a list item if a salvage would undo a member's changes of users or roles. Its leases change all the time."""
+    if _has_new_database(facts):
+        return ""  # The salvage begins with another database, and the comparison of the WALs covers what came later.
     if facts.keyless and member.keyless and lacks_users(facts.keyless, member.keyless):
         return describe_keyless(facts.name, member.name, USERS)
     return ""

@@ -9,6 +9,7 @@ from requorum.etcd.storage.data_dir import unreadable
 from requorum.etcd.storage.key_loss import KeyLoss, KeySample
 from requorum.etcd.storage.wal.fork import Fork, Writes
 from requorum.etcd.survival.comparison import Shortfall
+from requorum.hosts.diagnosis.assessment import excess as excess_rules
 from requorum.hosts.diagnosis.assessment.excess import (
     ask_about_excess,
     describe_excess,
@@ -135,6 +136,12 @@ def test_users_and_leases_count_at_the_same_revision(kept, member, loss):
 def test_a_salvage_that_undoes_later_users_says_so():
     [excess] = excess_of(having(healthy(0), users="ab"), having(damaged(60)))
     assert f"Keeping {name(2)} loses changes of users or roles that only {name(0)} has" in excess.opposite_loss
+
+
+def test_a_database_that_etcd_has_just_created_does_not_lack_users():
+    """Such a claim would make the refusal recommend the loss of the writes in this member's WAL."""
+    member = having(damaged(1), users="", revision=1)
+    assert excess_rules._describe_later_users(member, having(healthy(0), users="ab")) == ""
 
 
 def test_write_in_a_discarded_tail_is_not_kept():
