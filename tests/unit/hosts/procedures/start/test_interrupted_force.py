@@ -34,6 +34,8 @@ class SimulatedHost:
         for change in changes:
             self.facts = change.after(self.facts)
 
+    apply_together = apply
+
     def attempt(self, changes):
         assert changes
         self.units_at_start.append(self.facts.unit)
