@@ -45,7 +45,8 @@ the data in a sandbox on one of the hosts. The cluster is not changed.
 Without PATH, test the cluster's newest backup that way, and write reports."""
 EXAMPLES = """\
 exit codes:
-  0 intact   1 damaged or another seal   3 unsealed   4 unusable input
+  0 intact   1 damaged, or wrong digest or signer
+  3 unsealed   4 unusable input
   without PATH: 0 passed   1 failed   5 no restore was tested   6 refused
 
 examples:

@@ -317,7 +317,7 @@ def _describe_keyless_loss(facts: HostFacts, kept: Kept) -> str:
 
 
 def _has_new_database(facts: HostFacts) -> bool:
-    """Return whether a member has the empty database that etcd creates if it finds none. That says nothing about its history."""
+    """Return whether a member has only the empty database that etcd creates in place of a lost one."""
     return stored_revision(facts) <= 1 and facts.keyless is not None and facts.keyless.is_empty
 
 
@@ -330,7 +330,7 @@ def _last_kept_index(kept: Kept) -> int:
 def _describe_later_users(facts: HostFacts, member: HostFacts) -> str:
     """Return a list item if a salvage would undo a member's changes of users or roles. Its leases change all the time."""
     if _has_new_database(facts):
-        return ""  # The salvage begins with another database, and the comparison of the WALs covers what came later.
+        return ""  # A salvage takes the users from another database. The WALs show any later change of them.
     if facts.keyless and member.keyless and lacks_users(facts.keyless, member.keyless):
         return describe_keyless(facts.name, member.name, USERS)
     return ""

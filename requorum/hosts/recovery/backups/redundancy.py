@@ -45,7 +45,7 @@ def _is_copy_fetched_instead(run: Run) -> bool:
     # A restore reads only the copy's database, and not its WAL.
     if data is None or data.unapplied_writes != 0 or data.may_switch_auth:
         return False
-    return data.tail is not None and data.tail.is_read_only  # An uncommitted entry may change a user or a lease.
+    return data.tail is not None and data.tail.is_read_only  # `unapplied_writes` does not count users or leases.
 
 
 def _has_known_data(run: Run, host: str) -> bool:
