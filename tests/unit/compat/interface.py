@@ -1,6 +1,6 @@
 """List the public interface of this checkout.
 
-interface.json has the part of this list that the manual of 0.10.0 shows. Remove an entry from that file only together with an
+interface.json has the part of this list that the manual of 0.11.0 shows. Remove an entry from that file only together with an
 upgrade step in the changelog.
 """
 

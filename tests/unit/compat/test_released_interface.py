@@ -1,4 +1,4 @@
-"""The commands, options, keys, codes and names that the manual of 0.10.0 shows still exist."""
+"""The commands, options, keys, codes and names that the manual of 0.11.0 shows still exist."""
 
 import json
 import re
