@@ -38,7 +38,7 @@ def has_voted_blank(log: Log) -> bool:
 
     Such a member has forgotten what it had acknowledged, so the leader that it elected may lack committed writes.
     """
-    return bool(log.blank_vote_term) and all(change.term < log.blank_vote_term for change in log.conf_changes)
+    return bool(log.blank_vote_term) and not log.has_changed_members_since(log.blank_vote_term)
 
 
 def describe_outvoted(names: Collection[str]) -> str:

@@ -5,6 +5,7 @@ import pytest
 from requorum.etcd.storage.protobuf import encode, encode_field
 from requorum.etcd.storage.wal.fork import find_fork
 from requorum.etcd.storage.wal.remains import read_remains
+from requorum.run.outvoted import has_voted_blank
 from tests.unit.etcd.wal_writer import FIRST, Writer, field
 
 SHARED = [(2, f"shared{number}") for number in range(50)]
@@ -68,3 +69,33 @@ def test_a_vote_without_data_is_recognized(vote: int, received_term: int, expect
     writer.record(3, field(1, 3) + field(2, vote) + field(3, 1))
     writer.entry(2, received_term)
     assert writer.log().blank_vote_term == expected
+
+
+def bootstrapped_with_vote(term: int) -> Writer:
+    """Return a WAL with one membership change of term 1, and then a vote for another member."""
+    writer = Writer()
+    writer.snapshot(0, 0)
+    writer.entry(1, 1, field(2, 0) + field(3, 9), kind=1)
+    writer.record(3, field(1, term) + field(2, 9) + field(3, 1))
+    return writer
+
+
+def test_the_vote_that_a_restore_writes_is_no_vote_without_data() -> None:
+    writer = bootstrapped_with_vote(term=1)
+    writer.snapshot(1, 1)
+    writer.snapshot(10**12, 1)  # With authentication, the Raft index is raised after the restore.
+    writer.state(1, 10**12)
+    writer.entry(10**12 + 1, 2)
+    log = writer.log()
+    assert (log.conf_changes, log.blank_vote_term, has_voted_blank(log)) == ((), 0, False)
+
+
+@pytest.mark.parametrize(("change_term", "expected"), [(2, True), (3, False)], ids=["before the vote", "after it"])
+def test_a_received_snapshot_does_not_hide_a_membership_change(change_term: int, expected: bool) -> None:
+    writer = bootstrapped_with_vote(term=3)
+    writer.entry(2, 2)
+    writer.entry(3, change_term, field(2, 0) + field(3, 11), kind=1)
+    writer.snapshot(900, 3)
+    writer.state(3, 900)
+    log = writer.log()
+    assert (log.conf_changes, has_voted_blank(log)) == ((), expected)

@@ -102,11 +102,19 @@ class Log:
     """The index in the name of the oldest given segment."""
     last_overwritten: int = field(default=0, compare=False)
     """The highest index among the entries that a later leader has discarded. Their records stay in the segments."""
+    superseded_change_term: int = field(default=0, compare=False)
+    """The term of the last membership change that `conf_changes` lacks because a snapshot has superseded it."""
 
     @property
     def begins(self) -> int:
         """`first_index`, or the index of the next entry if the given segments have none."""
         return self.last_index + 1 if self.first_index is None else self.first_index
+
+    def has_changed_members_since(self, term: int) -> bool:
+        """Return whether the segments have a membership change of this term or a later one."""
+        if self.superseded_change_term >= term:
+            return True
+        return any(change.term >= term for change in self.conf_changes)
 
 
 @dataclass(frozen=True, slots=True)
@@ -258,6 +266,7 @@ class LogReader:
             snapshots=frozenset(self._snapshots),
             read_from=_parse_name(ordered[0][0])[1],
             last_overwritten=replay.last_overwritten,
+            superseded_change_term=replay.superseded_change_term,
         )
         return log, Entries(tuple(c for _, c in ordered), *replay.locations())
 
@@ -309,7 +318,8 @@ class LogReader:
                 replay.commit_to(commit)
                 if self._is_empty and vote and not commit:
                     self._empty_vote_term = term
-                if self._is_blank and vote not in (0, self._metadata.number(1)):
+                # Term 1 has no election. Its vote is written by `snapshot restore`, for the lowest member ID.
+                if self._is_blank and term > 1 and vote not in (0, self._metadata.number(1)):
                     self._blank_vote_term = term
             elif kind == OMITTED:
                 self._feed_omitted(omitted_runs(content)[at], replay)

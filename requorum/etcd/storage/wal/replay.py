@@ -40,6 +40,7 @@ class Replay:
         self.stale = False
         self.last_overwritten = 0
         self.changes: list[tuple[int, int, int, bytes]] = []
+        self.superseded_change_term = 0
         self._start_term = self.last_term  # the term of the entry before `first`
         self._runs: list[tuple[int, int]] = []  # the first index and the term of each run
         self._above = above
@@ -151,6 +152,8 @@ class Replay:
             # The snapshot came from a leader. Raft's log restarts after it, although the old entries stay in the file.
             self._last_stale = max(self._last_stale, self.last)
             self.stale = item.index < self._last_stale
+            if self.changes:
+                _, self.superseded_change_term, _, _ = self.changes[-1]
             self._restart_after(item.index, item.term)
         elif self.first is None and item.index == self.last:
             self.last_term = self._start_term = item.term

@@ -108,7 +108,7 @@ def _has_voted_without_data(facts: HostFacts) -> bool:
         return True  # The first node writes its own bootstrap entry before it can vote.
     if not log.empty_vote_term:
         return False
-    return all(change.term < log.empty_vote_term for change in log.conf_changes)
+    return not log.has_changed_members_since(log.empty_vote_term)
 
 
 def _follows(facts: HostFacts, survivor: HostFacts, data: DataDir) -> bool:
