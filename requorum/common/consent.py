@@ -53,6 +53,7 @@ class LossKind(Enum):
         "The members' data, in favour of copied, misplaced, damaged, bootstrapped or discarded data", flags=_SURVIVOR
     )
     INTACT_MAJORITY = Needs("A majority that has its data, in favour of a forced start", flags=_SURVIVOR)
+    SERVING_CLUSTER = Needs("A cluster that takes writes, in favour of a new one", flags=_SURVIVOR)
     SERVING_MAJORITY = Needs("A serving majority, while it is replaced beside the survivor", flags_or_keys=_SURVIVOR)
     CORRUPT_ALARM = Needs("The CORRUPT alarm, if no other member can be compared", flags_or_keys=_SURVIVOR)
     INELIGIBLE_SURVIVOR = Needs(

@@ -35,6 +35,7 @@ from requorum.k3s.settings import Token
 from requorum.k3s.work import Work
 from requorum.offline.backups.snapshot_file import SnapshotError
 from requorum.run.diagnosis import Diagnosis
+from requorum.run.force_guard import ServingMember, check_force_requested
 from requorum.run.loss import Loss
 from requorum.run.outvoted import describe_outvoted, is_outvoted
 from requorum.run.verdict import Verdict
@@ -481,6 +482,7 @@ class Judge:
         newest = self._kept.newest or next((copy for copy in self.copies.members if copy.is_serving), None)
         if newest is None:
             raise self._refuse_without_data()
+        refuse_if(check_force_requested(self._list_answering(), newest.server.name, self.inventory.consent))
         try:
             salvage = restoring.predict_salvage(self.copies, newest, bumps=self._bumps)
         except SnapshotError as error:
@@ -520,6 +522,11 @@ class Judge:
             meaning = "The cluster is to be restored from the servers' files."
         diagnosis = Diagnosis(self.verdict, (), meaning=meaning, possible_loss=loss, down=not self.survey.groups)
         return diagnosis.with_plan(work)
+
+    def _list_answering(self) -> list[ServingMember]:
+        """Return the servers that serve, with whichever data. An empty store has revision 1."""
+        serving = [server for server in self.survey.servers.values() if server.is_serving]
+        return [ServingMember(server.name, server.api.status, is_blank=server.revision == 1) for server in serving]
 
     def _refuse_without_data(self) -> RefusalError:
         return RefusalError([*self._faults.values(), findings.describe_no_data(self.survey)])

@@ -10,7 +10,8 @@ The diagnosis passes through these stages. Each may refuse, and may otherwise ch
     2. `Procedure.diagnose`           Each repair adds its work, which usually turns `healthy` into `unfinished`.
                                       The certificates' repair can also lift a refusal and choose another survivor.
                                       The recovery can put back the survivor of an approved plan.
-    3. The loss and client hosts      The loss is completed, and the kept data is compared with the newest backup.
+    3. The guard, the loss and        A force of a cluster that takes writes becomes `unproven`, unless a flag asks for it.
+       client hosts                   The loss is completed, and the kept data is compared with the newest backup.
                                       A client host can make the verdict `unfinished` or `unproven`.
 
     `decide`, once the cluster has settled
@@ -45,6 +46,7 @@ from requorum.hosts.diagnosis.verdict.diagnose import diagnose
 from requorum.hosts.diagnosis.verdict.kept_data import list_kept_data
 from requorum.hosts.diagnosis.verdict.lost_hosts import check_lost_stay_stopped
 from requorum.hosts.diagnosis.verdict.result import HostDiagnosis
+from requorum.hosts.diagnosis.verdict.serving import spare_serving_cluster
 from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.procedures import without_login
 from requorum.hosts.procedures.base import Procedure
@@ -81,6 +83,7 @@ def give_verdict(run: Run) -> HostDiagnosis:
     diagnosis = _give_first_verdict(run, procedures)
     for procedure in procedures:
         diagnosis = procedure.with_diagnosis(diagnosis).diagnose(diagnosis)
+    diagnosis = spare_serving_cluster(diagnosis, list(run.reached.values()), run.inventory.consent)
     # The loss depends on the members that are kept, which a repair may have changed.
     diagnosis = _complete_loss(run, diagnosis)
     diagnosis = _consider_backups(run, diagnosis)

@@ -15,6 +15,7 @@ from requorum.common.wording import Routine, command, lines, rerun_with
 from requorum.etcd.alarms import CORRUPT, NOSPACE
 from requorum.etcd.storage.membership import quorum_of
 from requorum.run.diagnosis import Diagnosis
+from requorum.run.force_guard import ServingMember, check_force_requested
 from requorum.run.loss import Loss
 from requorum.run.outlook import Outlook, add_decisions
 from requorum.run.verdict import Verdict
@@ -109,12 +110,19 @@ def _plan(survey: Survey, decisions: Decisions, inspector: Inspector, run: str) 
     if work is None:
         _require_asked(survey, decisions, inspector)
         work = plan_outage(survey, decisions, inspector, request, run)
+        if work.rebuild and not request and not begun:
+            refuse_if(check_force_requested(_list_serving(survey), work.newest_source, Consent(decisions)))
     # A member that is replaced need not answer, but the run has to verify those that it keeps.
     refuse_if(check_asked(survey, among=work.kept), may_pass=True)
     _require_login_after_rebuild(survey, work, inspector)
     refuse_if(check_staged_image(survey, work.restarted))
     # A rebuild whose members have all started stays part of the work, so that its last steps are run.
     return replace(work, rebuild=work.rebuild or rebuild)
+
+
+def _list_serving(survey: Survey) -> list[ServingMember]:
+    # An empty store has revision 1.
+    return [ServingMember(replica.name, replica.status, is_blank=replica.revision == 1) for replica in survey.serving]
 
 
 def _check_lost_stay_stopped(work: Work, decisions: Decisions, mode: Mode) -> list[Problem]:

@@ -4,7 +4,8 @@ Such a member forgot what it had acknowledged, and elected the last member with 
 that saw the later revisions then miss events, and only a revision bump ends their watches. A bump needs a forced start.
 
 Invariant: such a cluster is forced only if the survivor has every write that this quorum has acknowledged. Several rejoined
-members can commit without it, so their WALs are compared again once they are stopped.
+members can commit without it, so their WALs are compared again once they are stopped. While the cluster takes writes,
+the force also needs a flag. See `run.force_guard`.
 """
 
 from collections.abc import Sequence

@@ -1,17 +1,22 @@
 """Emptied kubeadm nodes that boot again: the first bootstraps a cluster, the second crashes and the last rejoins."""
 
 from dataclasses import replace
+from pathlib import Path
 
 import pytest
 
+from requorum.common.decisions import Decisions
 from requorum.etcd.storage.data_dir import DataDir
 from requorum.etcd.storage.wal.conf_change import ConfChange
 from requorum.hosts.diagnosis.verdict.diagnose import diagnose
 from requorum.hosts.diagnosis.verdict.result import HostDiagnosis
 from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.facts.machine.nearby_data import ExtraWrites, NearbyData
+from requorum.hosts.procedures.decision import give_verdict
 from requorum.hosts.procedures.restore.rules import diagnose_restore
+from requorum.hosts.recovery.run import Run
 from requorum.inventory import Inventory
+from requorum.inventory.decisions import with_decisions
 from requorum.run.unknown import UnreachableHost
 from requorum.run.verdict import Verdict
 from tests.unit.builders import (
@@ -224,3 +229,34 @@ def test_the_survey_waits_for_a_node_that_is_about_to_rejoin_or_bootstrap() -> N
     assert diagnosed(leaderless(0, original(0)), crashing(1), emptied(2)).settling
     assert diagnosed(leaderless(0, elected()), crashing(1), leaderless(2, rejoined())).settling
     assert not diagnosed(leaderless(0, original(0)), emptied(1), crashing(2)).settling
+
+
+def verdict_of(folder: Path, *hosts: HostFacts, using: Inventory | None = None) -> HostDiagnosis:
+    """Return what a run makes of the diagnosis."""
+    run = Run("plan", using or inventory(), folder, "20261219T180000Z", "eve@desk", 1, ())
+    run.survey = survey(*map(kubeadm, hosts))
+    run.adopt_recovery()
+    return give_verdict(run)
+
+
+@pytest.mark.parametrize("key", [None, 0], ids=["without a key", "with the inventory's key"])
+def test_a_restored_quorum_that_takes_writes_is_forced_only_with_the_flag(key: int | None, tmp_path: Path) -> None:
+    hosts = (serving(0, elected()), crashing(1), serving(2, rejoined()))
+    refusal = verdict_of(tmp_path, *hosts, using=inventory(survivor=key))
+    [problem] = refusal.problems
+    assert (refusal.verdict, refusal.acts) == (Verdict.UNPROVEN, False)
+    assert (problem.code, problem.decisions) == ("force-not-requested", Decisions(survivor=name(0)))
+
+    forced = verdict_of(tmp_path, *hosts, using=with_decisions(inventory(), problem.decisions))
+    assert (forced.verdict, forced.acts, forced.survivor) == (Verdict.LOST, True, name(0))
+
+
+def test_a_confirmed_force_is_resumed_without_the_flag(tmp_path: Path) -> None:
+    survivor = replace(serving(0, elected()), marker=recovery_marker())
+    resumed = verdict_of(tmp_path, survivor, crashing(1), serving(2, rejoined()))
+    assert (resumed.verdict, resumed.acts) == (Verdict.LOST, True)
+
+
+def test_a_bare_control_plane_is_replaced_without_the_flag(tmp_path: Path) -> None:
+    diagnosis = verdict_of(tmp_path, serving(0, bare()), leaderless(1, original(1)), crashing(2))
+    assert (diagnosis.verdict, diagnosis.acts) == (Verdict.LOST, True)
