@@ -112,9 +112,7 @@ compact "${BASH_REMATCH[1]}"
         return parse_shortest_lease(result.stdout) if result.exit == 0 else None
 
     def move_leader(self, successor: int) -> None:
-        # Some releases of etcdctl fail in this command if a variable has the login. Their etcd does not ask for one.
-        request = f"ctl move-leader {successor:x} >&2"
-        self._maintain("hand over the leadership", f"{request} || etcd_login='' {request}", 20)
+        self._maintain("hand over the leadership", f"ctl move-leader {successor:x} >&2", 20)
 
     def wait_for_compaction(self, seconds: int) -> None:
         self._maintain("wait for the compaction", "compact 1", seconds)

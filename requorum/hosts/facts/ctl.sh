@@ -85,6 +85,17 @@ ctl() {
         printf '%s\n' "$output"
         return
     fi
+    if [ "$1" = move-leader ]; then
+        output=$(ETCDCTL_API=3 ETCDCTL_USER=$etcd_login \
+            with_names "$etcdctl" --dial-timeout=5s "${options[@]}" "$@" 2>&1) && return
+        if [[ $output != *'conflicting environment variable'* ]]; then
+            printf '%s\n' "$output" >&2
+            return 1
+        fi
+        # Before 3.4.21 and 3.5.5, this command rejects a login in a variable. Their etcd does not ask for one.
+        ETCDCTL_API=3 with_names "$etcdctl" "${options[@]}" "$@"
+        return
+    fi
     # The login is in the environment, because arguments are visible in the process list.
     ETCDCTL_API=3 ETCDCTL_USER=$etcd_login \
         with_names "$etcdctl" --dial-timeout=5s "${options[@]}" "$@"

@@ -110,12 +110,7 @@ class PodClient(EtcdClient):
         return self._etcdctl.status()
 
     def move_leader(self, successor: int) -> None:
-        words = ("move-leader", f"{successor:x}")
-        try:
-            self._etcdctl.run(*words, seconds=20)
-        except EtcdctlError:
-            # Some releases of etcdctl fail in this command if a variable has the login. Their etcd does not ask for one.
-            self._etcdctl.run_without_login(*words, seconds=20)
+        self._etcdctl.run("move-leader", f"{successor:x}", seconds=20)
 
     def wait_for_compaction(self, seconds: int) -> None:
         self._compact_to(1, seconds)

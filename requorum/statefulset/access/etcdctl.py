@@ -29,6 +29,7 @@ from requorum.statefulset.facts.obstacles import Obstacle, find_obstacle
 from requorum.statefulset.facts.settings import Settings
 
 _Answer = TypeVar("_Answer")
+_ACCESS_VARIABLES = ("ETCDCTL_ENDPOINTS", "ETCDCTL_USER", "ETCDCTL_CACERT", "ETCDCTL_CERT")
 
 
 class EtcdctlError(RemoteError):
@@ -51,7 +52,9 @@ class Etcdctl:
 
     def run(self, *words: str, seconds: int = 5, host: str = "") -> str:
         """Return the output of a command that is sent to this member, or from its pod to `host`."""
-        if not self._needs_shell:
+        # Older releases reject the pod's own variables in `move-leader`, so etcdctl.sh has to remove them.
+        may_reject_variables = words[0] == "move-leader" and not self.settings.variables.isdisjoint(_ACCESS_VARIABLES)
+        if not self._needs_shell and not may_reject_variables:
             return self._run_in_member(words, seconds, host, has_shell=False)
         try:
             return self._run_in_member(words, seconds, host, has_shell=True)

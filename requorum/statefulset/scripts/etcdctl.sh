@@ -33,4 +33,18 @@ if [ -n "$line" ]; then
 fi
 # The pod's own endpoints could let another member answer.
 unset ETCDCTL_ENDPOINTS
+
+case " $* " in
+    *" move-leader "*)
+        output=$("$@" 2>&1) && exit
+        case $output in
+            *'conflicting environment variable'*) ;;
+            *) printf '%s\n' "$output" >&2 && exit 1 ;;
+        esac
+        # Before 3.4.21 and 3.5.5, this command rejects etcdctl's variables. Their etcd does not ask for a login.
+        set -- "$@" ${ETCDCTL_CACERT:+"--cacert=$ETCDCTL_CACERT"}
+        set -- "$@" ${ETCDCTL_CERT:+"--cert=$ETCDCTL_CERT"} ${ETCDCTL_KEY:+"--key=$ETCDCTL_KEY"}
+        unset ETCDCTL_USER ETCDCTL_PASSWORD ETCDCTL_CACERT ETCDCTL_CERT ETCDCTL_KEY
+        ;;
+esac
 exec "$@"

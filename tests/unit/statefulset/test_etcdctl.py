@@ -41,3 +41,19 @@ def test_endpoints_in_the_pods_environment_do_not_let_another_member_answer(shel
     received = etcdctl_in(shell, ETCDCTL_ENDPOINTS="http://any-member:2379").run("endpoint", "status")
     assert "any-member" not in received
     assert "--endpoints=http://127.0.0.1:2379" in received
+
+
+@pytest.mark.parametrize(
+    ("variables", "flag"),
+    [
+        ({"ETCD_ROOT_PASSWORD": "secret"}, "move-leader ab"),
+        ({"ETCDCTL_USER": "root:secret"}, "move-leader ab"),
+        ({"ETCDCTL_CERT": "/tls.crt", "ETCDCTL_KEY": "/tls.key"}, "move-leader ab --cert=/tls.crt --key=/tls.key"),
+    ],
+)
+def test_the_leadership_moves_although_etcdctl_rejects_variables(shell, fake_program, monkeypatch, variables, flag):
+    rejection = "echo 'conflicting environment variable is shadowed' >&2; exit 1"
+    fake_program("etcdctl", f'if [ "$ETCDCTL_USER$ETCDCTL_CERT$ETCDCTL_KEY" ]; then {rejection}; fi; echo "$@"')
+    for name, value in variables.items():
+        monkeypatch.setenv(name, value)
+    assert etcdctl_in(shell, **variables).run("move-leader", "ab").strip().endswith(flag)
