@@ -84,7 +84,9 @@ def test_running_survivor_is_stopped_first_and_an_abort_protects_it(lab3: Lab, t
     assert refusal.summary["changes_made"] == 0
 
     inventory = _accepting(lab3, tmp_path)
-    kill(lab3, after=At(step="list_only_survivor"), inventory=inventory)
+    refusal = run(lab3, inventory=inventory)  # The inventory's keys do not stop a cluster that takes writes.
+    assert_outcome(refusal, exit=6, outcome="refused", verdict="unproven", problems=["force-not-requested"])
+    kill(lab3, "--survivor", "etcd-0", after=At(step="list_only_survivor"), inventory=inventory)
     assert_outcome(run(lab3, "--abort", inventory=inventory), exit=0, outcome="aborted", verdict="lost")
     assert [bool(lab3.run(host, "pidof etcd || true").stdout) for host in lab3.hosts] == [True, False, False]
 

@@ -29,7 +29,7 @@ def test_a_misjudged_cluster_is_not_forced_until_the_printed_flag_is_given(deplo
 
 def test_the_keys_of_the_inventory_are_not_enough(tmp_path, monkeypatch):
     situation = replace(BESIDE_WRITES, keys={"survivor": "etcd-0", "accept_loss": True})
-    cluster = FAKES["systemd"](situation, tmp_path, monkeypatch)
+    cluster = FAKES["service"](situation, tmp_path, monkeypatch)
     refuses("force-not-requested")(cluster)
     assert cluster.recover(Decisions(survivor="etcd-0")).plan.rebuilds
 
