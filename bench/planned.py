@@ -6,7 +6,7 @@ from functools import partial
 
 from bench import recoveries
 from bench.trial import CommandLeg, Trial, require
-from lab.spare_hosts import inventory_of, take_out
+from lab.spare_hosts import copy_ca, inventory_of, take_out
 
 MOVED = 3
 """The number of members that a move replaces."""
@@ -30,6 +30,7 @@ def move(trial: Trial) -> CommandLeg:
     trial.filled.load()
     names = [host.short for host in lab.hosts]
     take_out(lab, names[MOVED:])
+    copy_ca(lab, to=names[MOVED])
     inventory = inventory_of(lab, names[: 2 * MOVED], trial.folder / "move.yaml")
     options = ("--retire", ",".join(names[:MOVED]), "--confirm", lab.record.spec.name, "-i", inventory)
     measured = trial.measure(partial(trial.run, "recover", *options), None, by_step=True)

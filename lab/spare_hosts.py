@@ -4,6 +4,7 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from lab import wait
+from lab.authority import FOLDER
 from lab.cluster import Lab
 
 
@@ -20,6 +21,12 @@ def _remove_member(lab: Lab, name: str) -> None:
     member_id = next(line for line in listed if f"//{lab.host(name).address}:" in line).partition(",")[0]
     remove = f"member remove {member_id}"
     wait.until(lambda: lab.etcdctl("etcd-0", remove, check=False).returncode == 0, "the removal", 30)
+
+
+def copy_ca(lab: Lab, to: str) -> None:
+    """Give another host the CA of etcd-0, which cannot be retired while it has the only key."""
+    archive = lab.run("etcd-0", f"tar -C / -czf - {FOLDER} | base64").stdout
+    lab.run(to, "base64 -d | tar -C / -xzpf -", stdin=archive)
 
 
 def inventory_of(lab: Lab, names: Sequence[str], to: Path) -> Path:

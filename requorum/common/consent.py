@@ -67,6 +67,7 @@ class LossKind(Enum):
     AUTHENTICATION = Needs("Authentication, if the restored data lacks it", flags=("accept_no_auth",))
     FAILOVER = Needs("Transactions that the node which Patroni promotes may lack", flags=("accept_failover",))
     LEASES = Needs("Leases that expire while a member is defragmented", flags=("accept_pause",))
+    CA_KEY = Needs("The key of a CA that only retired hosts have", flags=("accept_ca_loss",))
     DIFFERENCE = Needs("Keys in which the survivor differs from its backup", flags=("differences",))
 
 

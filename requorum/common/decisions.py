@@ -40,6 +40,7 @@ class Decisions:
     accept_pause: bool = False
     skip_step: tuple[str, ...] = ()
     retire: tuple[str, ...] = ()
+    accept_ca_loss: bool = False
 
     @classmethod
     def parse(cls, flags: Iterable[str]) -> Decisions:

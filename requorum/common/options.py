@@ -166,6 +166,7 @@ _TABLE = (
     _decision("quota", "SIZE", "raise etcd's quota to this size, such as 8GiB"),
     _decision("skip-step", "NAME", "skip this site step, or this file of them", listed="plan recover abort"),
     _decision("retire", "HOST", "take this healthy member out; may be repeated"),
+    _decision("accept-ca-loss", "", "retire the last host that has a CA's key"),
     Option(
         "confirm",
         "CLUSTER",

@@ -15,6 +15,7 @@ from requorum.plugin.steps.step import note
 from requorum.remote.probes.volatile import describe_volatile
 from requorum.run.change import Change
 from requorum.run.executor import Executor
+lazy from requorum.hosts.procedures.members.tasks import list_key_tasks, list_retirement_tasks
 
 
 def marker_history(host: Host, cluster: Cluster) -> dict[str, bool]:
@@ -57,18 +58,9 @@ def finish_any_restore(executor: Executor, facts: HostFacts, cluster: Cluster) -
     executor.apply(operations.restore.remove_upload(facts, cluster.backup.directory))
 
 
-def retirement_task(cluster: Cluster) -> str:
-    """Return the edits that keep the retired hosts from joining again."""
-    inventory = cluster.run.inventory
-    entries = [
-        f"{host.name} (line {host.line})" for host in inventory.etcd.hosts if host.name in inventory.decisions.retire
-    ]
-    task = (
-        f"Remove {', '.join(entries)} from {inventory.path.name}. Until then, a run without `--retire` adds them again."
-    )
-    if inventory.ansible_inventory:
-        task += " Also update the etcd group of the Ansible inventory."
-    return task
+def retirement_tasks(cluster: Cluster) -> Iterator[str]:
+    """Yield what is left to the operator once members are retired."""
+    return list_retirement_tasks(cluster.run)
 
 
 def manual_tasks(cluster: Cluster) -> Iterator[str | Problem]:
@@ -76,5 +68,7 @@ def manual_tasks(cluster: Cluster) -> Iterator[str | Problem]:
     run = cluster.run
     yield from run.client_manual_tasks()
     yield from cluster.tasks_after_bump()
+    if lost := list(filter(run.inventory.consent.keeps_stopped, run.reached)):
+        yield from list_key_tasks(run, lost)
     yield from inventory_cleanup_notes(run.inventory, run.hosts(Role.FINAL_MEMBERS))
     yield from cluster.unchanged_settings_tasks()

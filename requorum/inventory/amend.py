@@ -25,7 +25,8 @@ def advise_retirement(inventory: Inventory, names: Collection[str]) -> str:
     if not entries:
         return ""
     return (
-        "If a host is retired, keep etcd off there, remove its entry from the inventory, and run `recover`. "
+        "If a host is retired, keep etcd off there, take it out of the clients' endpoints, "
+        "remove its entry from the inventory, and run `recover`. "
         f"In {inventory.path.name}, see {', '.join(entries)}."
     )
 

@@ -48,7 +48,7 @@ def test_retire_member(host: Host, cluster: Cluster) -> None:
         wait_until(host.etcd.is_fenced, timeout=30)
     with postcondition("the cluster accepts writes"):
         wait_until_writable(successor)
-        note_each([host_state.retirement_task(cluster)], topic="manual-task")
+        note_each(host_state.retirement_tasks(cluster), topic="manual-task")
 
 
 # The details of the step above

@@ -100,7 +100,7 @@ def recall_decisions(
     if aborts or restores == bool(record.marker.restore):
         acceptance = _recall_accepted_loss(record, inventory, survey, aborts=aborts)
         remembered |= _recall_choices(record, accept_loss=acceptance.decisions.accept_loss)
-        remembered |= _recall_retired(markers, survey)
+        remembered |= _recall_retired(markers, survey, typed)
         notes += acceptance.notes
 
     pending = _drop_finished_replacements(remembered | typed, record, markers)
@@ -207,13 +207,16 @@ def _recall_choices(record: _Record, *, accept_loss: bool) -> Decisions:
     )
 
 
-def _recall_retired(markers: Sequence[Marker], survey: Survey) -> Decisions:
-    """Keep `--retire` from any marker, because the survivor itself may have been retired."""
-    names: set[str] = set()
+def _recall_retired(markers: Sequence[Marker], survey: Survey, typed: Decisions) -> Decisions:
+    """Keep `--retire` and its `--accept-ca-loss` from any marker, because the survivor itself may have been retired."""
+    recorded = Decisions()
     for marker in markers:
         if marker.decided:
-            names.update(Decisions.parse(marker.decided.flags).retire)
-    return Decisions(retire=tuple(sorted(names & set(survey))))
+            recorded |= Decisions.parse(marker.decided.flags)
+    names = tuple(name for name in recorded.retire if name in survey)
+    # The operator has not decided about the keys of a host that only this run retires.
+    accepts_ca_loss = recorded.accept_ca_loss and set(typed.retire) <= set(names)
+    return Decisions(retire=names, accept_ca_loss=accepts_ca_loss)
 
 
 def _drop_finished_replacements(decisions: Decisions, record: _Record, markers: Sequence[Marker]) -> Recalled:

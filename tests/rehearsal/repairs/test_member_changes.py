@@ -8,7 +8,7 @@ from pathlib import Path
 
 from lab import flannel, masters
 from lab.load import Load, numbered_writes
-from lab.spare_hosts import inventory_of, take_out
+from lab.spare_hosts import copy_ca, inventory_of, take_out
 from tests.rehearsal.helpers.interruptions import At, kill
 from tests.rehearsal.helpers.killed_runs import changes
 from tests.rehearsal.helpers.openshift_masters import configured_urls
@@ -40,6 +40,9 @@ def test_a_cluster_grows_from_one_member_and_moves_to_new_hosts(labs, tmp_path: 
     lab.lead("etcd-0")
     both = inventory_of(lab, (*OLD, *NEW), tmp_path / "six.yaml")
     retire = ("--retire", ",".join(OLD))
+    refused = run(lab, *retire, inventory=both)
+    assert (refused.exit, "retire-only-ca-key" in refused.output) == (6, True), refused.output
+    copy_ca(lab, to="etcd-3")
     kill(lab, *retire, inventory=both, after=At("fence"))
     assert_outcome(run(lab, "--abort", inventory=both), exit=0, outcome="aborted", verdict="unfinished")
 
@@ -90,4 +93,5 @@ def test_clients_follow_a_move(labs, tmp_path: Path) -> None:
     assert_moved(retired=OLD[1:], staying=OLD[:1])
     for name in OLD[1:]:
         lab.run(name, "rm -r /var/lib/etcd/member")
+    copy_ca(lab, to="etcd-1")
     assert_moved(retired=OLD[:1], staying=OLD[1:])

@@ -21,6 +21,7 @@ FLAGS = {
     "--accept-failover": Decisions(accept_failover=True),
     "--accept-no-auth": Decisions(accept_no_auth=True),
     "--accept-pause": Decisions(accept_pause=True),
+    "--accept-ca-loss": Decisions(accept_ca_loss=True),
     "--accept-difference": Decisions(differences=("v3",)),
 }
 KEYS = {"survivor:": FLAGS["--survivor"], "accept_loss:": FLAGS["--accept-loss"], "lost:": FLAGS["--lost"]}
@@ -54,6 +55,7 @@ ENOUGH = {
     LossKind.LEASES: ["--accept-pause"],
     LossKind.AUTHENTICATION: ["--accept-no-auth"],
     LossKind.FAILOVER: ["--accept-failover"],
+    LossKind.CA_KEY: ["--accept-ca-loss"],
     LossKind.DIFFERENCE: ["--accept-difference"],
 }
 """For each kind of loss, the smallest sets of flags and keys that allow it."""
@@ -152,7 +154,7 @@ READERS = {
     "requorum/hosts/diagnosis/health.py": "It warns about a key that was left in the inventory.",
     "requorum/hosts/diagnosis/wording.py": "It says whether the flag or the key was used.",
 }
-ACCEPTANCES = {"accept_loss", "accept_failover", "accept_no_auth", "accept_pause"}
+ACCEPTANCES = {"accept_loss", "accept_failover", "accept_no_auth", "accept_pause", "accept_ca_loss"}
 
 
 def reads_a_flag(node):

@@ -70,7 +70,7 @@ _READ = (
     + assign(manifest_heading=_MANIFEST, original_heading=_ORIGINAL)
     + call("print_control_plane", *COMPONENTS)
 )
-_RECORDED_NOTES = ("active", "parked", "running", "copy", "missing", "clock", "own", "address", "signable")
+_RECORDED_NOTES = ("active", "parked", "running", "copy", "missing", "clock", "own", "address", "signable", "authority")
 
 
 def _recorded(output: str) -> str:
@@ -118,6 +118,8 @@ class ControlPlaneHost(ClientState):
     """The names and addresses in the API server's certificate; none if it cannot be read."""
     can_kubeadm_sign: bool = False
     """That certificate has kubeadm's file name, and the CA's key is beside it."""
+    ca_keys: tuple[str, ...] = ()
+    """The paths of the keys of Kubernetes' own CAs that the host has."""
     is_client: bool = True
     """The inventory lists the host under `masters`, or the API server uses the host's member."""
 
@@ -201,6 +203,7 @@ def parse(output: str) -> ControlPlaneHost | None:
         addresses_in_files=_parse_addresses(values("address")),
         serving_names=_read_names(dict(certificates).get(config.certificate, "")),
         can_kubeadm_sign=config.certificate in values("signable"),
+        ca_keys=tuple(dict.fromkeys(values("authority"))),
         is_client=bool(values("listed") or values("parked") or original) or _uses_member(config, member, own),
     )
 

@@ -32,6 +32,7 @@ print_control_plane() {
     echo "own $(uname -n) $(hostname -I 2> /dev/null)"
     echo "member ${etcd_client_urls//,/ }"
     print_api_certificates "$manifest"
+    print_ca_key_paths "$manifest"
     print_addresses_in_files
 
     # The checksum shows whether the text has reached the control node unchanged.
@@ -61,6 +62,15 @@ print_api_certificates() {
     for path in $(sed -nE "s/^[^#]*--(etcd-certfile|tls-cert-file)=([^ \"']*).*/\2/p" "$manifest"); do
         [ ! -r "$path" ] || echo "certificate $(base64 -w0 < "$path") $path"
         [[ $path != */apiserver.crt || ! -e ${path%/*}/ca.key ]] || echo "signable $path"
+    done
+}
+
+# Print the keys that lie beside the certificates of the cluster's CA and the front proxy's, as kubeadm leaves them.
+print_ca_key_paths() {
+    local manifest=$1 stem
+    # shellcheck disable=SC2013  # The pattern admits no spaces.
+    for stem in $(sed -nE "s/^[^#]*--(requestheader-)?client-ca-file=([^ \"']*)\.crt.*/\2/p" "$manifest"); do
+        [ ! -s "$stem.key" ] || echo "authority $stem.key"
     done
 }
 

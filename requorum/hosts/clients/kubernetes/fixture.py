@@ -5,15 +5,17 @@ before etcd is, and is started only once its endpoints serve the recovered data.
 """
 
 from collections.abc import Callable, Collection, Iterable
+from itertools import chain
 from typing import ClassVar
 
 from requorum.audit.journal.records import StepEnded
 from requorum.common import invocation
+from requorum.common.parsing.urls import THIS_MACHINE
 from requorum.common.problems import Problem
 from requorum.common.shell import sh
 from requorum.common.threads import map_concurrently, read_each
 from requorum.hosts.clients.base import ClientFixture
-from requorum.hosts.clients.kubernetes import old_address, operations
+from requorum.hosts.clients.kubernetes import endpoint, old_address, operations
 from requorum.hosts.clients.kubernetes.changes import StartComponents
 from requorum.hosts.clients.kubernetes.facts import API, COMPONENTS, ControlPlaneHost, control_plane_of, manifest_path
 from requorum.hosts.clients.kubernetes.verify import Verifier
@@ -140,6 +142,10 @@ class ControlPlane(ClientFixture[ControlPlaneHost]):
             )
             remedy = f"List the members that stay under --etcd-servers in {state.path}, or retire fewer hosts."
             problems.append(Problem("retire-last-api-server", name, summary, remedy))
+        # Once its member has been removed, a refusal would only keep the host from being fenced.
+        diagnosis = self._cluster.diagnosis
+        if name in diagnosis.retiring and name in diagnosis.members and self.is_stacked(name):
+            problems += self.check_endpoint([name])
         if name in self.to_stop or self.follows_members(name) or self._run.mode == "checks":
             problems += [
                 Problem(
@@ -162,6 +168,30 @@ class ControlPlane(ClientFixture[ControlPlaneHost]):
                 harmless = ("kubernetes-manifest-missing", old_address.CODE)
                 problems += [problem for problem in self.obstacles(name) if problem.code not in harmless]
         return problems
+
+    def check_endpoint(self, leaving: Iterable[str]) -> list[Problem]:
+        """Return a problem for each of these hosts to which the cluster's endpoint leads. Raises RemoteError."""
+
+        def read(name: str) -> list[endpoint.Endpoint]:
+            script = endpoint.read_command(self.surveyed(name))
+            advice = "Check that host's kubeconfigs in /etc/kubernetes, then rerun."
+            return self._query(name, script, endpoint.parse, "the control plane's endpoint", advice, seconds=90)
+
+        staying = self.serving_at_end
+        endpoints = list(chain.from_iterable(map_concurrently(read, staying)))
+        # An address that a host which stays has too, such as that of a bridge, does not lead away from it.
+        shared = set(THIS_MACHINE).union(*map(self._list_names, staying))
+        problems = []
+        for name in leaving:
+            problems += endpoint.check_leads_elsewhere(name, self._list_names(name) - shared, endpoints)
+        return problems
+
+    def _list_names(self, host: str) -> set[str]:
+        """Return the names and addresses of a host, including any floating address that it has now."""
+        names = {address for address, owner in self.all_addresses.items() if owner == host}
+        if facts := self._run.all_reached.get(host):
+            names.update(facts.machine.addresses)
+        return names
 
     @property
     def has_rolling_restart(self) -> bool:

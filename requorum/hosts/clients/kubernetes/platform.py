@@ -13,7 +13,7 @@ from requorum.hosts.launchers.facts.discovery_errors import NEEDS_ROOT
 from requorum.hosts.platform import Platform
 from requorum.hosts.recovery.roles import Role
 from requorum.hosts.recovery.run import Run
-from requorum.remote import Output, UnexpectedOutputError
+from requorum.remote import Output, RemoteError, UnexpectedOutputError
 from requorum.run.change import Change
 from requorum.run.verdict import Verdict
 lazy from requorum.hosts.clients.kubernetes.changes import StartComponents
@@ -146,9 +146,18 @@ class KubernetesPlatform(Platform[Run]):
                 f"These hosts have no member, and so no working API server: {', '.join(absent)}. Take them out of the load "
                 "balancer until they have rejoined. If one is gone for good, delete its node:\n  kubectl delete node NAME"
             )
+            tasks += _list_endpoint_tasks(plane, list(filter(run.inventory.consent.is_lost, absent)))
         if edited := plane.edited_endpoints():
             tasks.append(_KUBEADM_CONFIG.format(urls=", ".join(edited)))
         return tasks
+
+
+def _list_endpoint_tasks(plane: ControlPlane, lost: list[str]) -> list[str]:
+    """Return a task if the cluster's endpoint leads to a host that is declared lost."""
+    try:
+        return list(map(str, plane.check_endpoint(lost))) if lost else []
+    except RemoteError:  # etcd is recovered, so this must not fail the run.
+        return [f"Check that the control plane's endpoint does not lead to {', '.join(lost)}. It could not be read."]
 
 
 def _has_kubernetes_data(run: Run) -> bool:

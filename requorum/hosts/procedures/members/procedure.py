@@ -4,10 +4,12 @@ from collections.abc import Collection, Iterator, Mapping
 from dataclasses import replace
 
 from requorum.audit.report.terms import MEMBER_CHANGE, MEMBER_CHANGE_NAME
+from requorum.common.consent import LossKind
 from requorum.common.decisions import Decisions
 from requorum.common.problems import Problem
 from requorum.common.text import plural
 from requorum.common.wording import Routine
+from requorum.hosts.diagnosis.endpoints import host_addresses
 from requorum.hosts.diagnosis.verdict.result import HostDiagnosis, in_order
 from requorum.hosts.procedures import consequences
 from requorum.hosts.procedures.members import rules
@@ -16,6 +18,8 @@ from requorum.hosts.recovery.roles import Role
 from requorum.hosts.survey.describe import is_past_no_return
 from requorum.run.description import Item
 from requorum.run.diagnosis import RepairWork
+lazy from requorum.hosts.procedures.members.ca_keys import LeavingKey, check_keys_stay, find_leaving_keys
+lazy from requorum.hosts.procedures.members.tasks import describe_endpoints
 
 
 class ChangeMembers(Repair):
@@ -89,6 +93,19 @@ class ChangeMembers(Repair):
             unfenced=without_retiring(diagnosis.unfenced),
         )
 
+    def obstacles(self, diagnosis: HostDiagnosis) -> list[Problem]:
+        run = self.run
+        # A host whose member has been removed only needs its fence. A task names its keys.
+        members = [name for name in diagnosis.retiring if name in diagnosis.members]
+        if not members or run.inventory.consent.allows(LossKind.CA_KEY):
+            return []
+        keys = [key for key in self._find_leaving_keys(diagnosis) if key.host in members]
+        return check_keys_stay(keys, [run.reached[name] for name in members])
+
+    def _find_leaving_keys(self, diagnosis: HostDiagnosis) -> list[LeavingKey]:
+        run = self.run
+        return find_leaving_keys(diagnosis.retiring, run.all_reached, host_addresses(run.inventory, run.survey))
+
     def _describe_pending(self, work: RepairWork) -> str:
         return Routine(f"A change of the members is planned for {', '.join(work.hosts)}.")
 
@@ -131,6 +148,10 @@ class ChangeMembers(Repair):
         yield "Members", self.describe()
         retirement = Routine("Each hands over any leadership, is removed from the member list, and is fenced.")
         yield from consequences.about(diagnosis.retiring, "Retire", retirement)
+        if diagnosis.retiring:
+            yield "Clients", describe_endpoints(self.run)
+            for key in self._find_leaving_keys(diagnosis):
+                yield "CA", f"{key.host}. {key.summary}"
         yield from consequences.unreachable_client_hosts(self.run)
         yield from consequences.host_changes(self.run)
 

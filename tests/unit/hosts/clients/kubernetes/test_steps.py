@@ -73,6 +73,7 @@ def test_joiner_gets_its_manifests_back_without_a_wait(tmp_path: Path) -> None:
 def test_a_retirement_announces_the_end_of_an_api_server_and_keeps_the_last_one(tmp_path, retiring, codes) -> None:
     plan = Plan(tmp_path, (stacked(healthy(0)), stacked(healthy(1)), healthy(2)))
     plan.run.adopt(replace(plan.run.current_diagnosis, retiring=names(*retiring)))
+    plan.plane.check_endpoint = lambda _: []  # test_endpoint.py has a host to ask.
     assert [problem.code for problem in plan.plane.problems(name(0))] == codes
     assert any("will stop working" in text for _, text in PLATFORM.planned_changes(plan.run))
 
