@@ -5,7 +5,7 @@
 print_endpoints() {
     local kubeconfig configmap
     for kubeconfig; do
-        print_endpoints_in "$kubeconfig" 2> /dev/null < "$kubeconfig"
+        grep -s server: "$kubeconfig" | print_endpoints_in "$kubeconfig"
     done
     # Nodes that join, kubeadm and kube-proxy take the endpoint from these.
     for configmap in kube-public/configmaps/cluster-info kube-system/configmaps/{kubeadm-config,kube-proxy}; do

@@ -18,29 +18,27 @@ from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.facts.pki import ca
 from requorum.hosts.facts.pki.ca import CaKey
 
-_ETCD = "etcd's CA"
-_KUBERNETES = "a CA of Kubernetes"
-
 
 @dataclass(frozen=True, slots=True)
-class LeavingKey:
-    """The key of a CA that no host which stays has."""
+class LeavingKeys:
+    """The paths of a host's keys of CAs that no host which stays has."""
 
     host: str
-    path: str
-    authority: str
-    """The CA, as messages call it."""
+    of_etcd: tuple[str, ...]
+    of_kubernetes: tuple[str, ...]
 
     @property
     def summary(self) -> str:
-        return f"It has the key of {self.authority}, {self.path}, and no host that stays has that key."
+        paths = (*self.of_etcd, *self.of_kubernetes)
+        which = "this key of a CA" if len(paths) == 1 else "these keys of CAs"
+        return f"No host that stays has {which}: {', '.join(paths)}."
 
     @property
     def copy_advice(self) -> str:
         # The CA of openshift-ansible cannot sign without its database and its settings.
-        source = ca.FOLDER if self.path == ca.KEY else self.path
-        target = "an etcd host" if self.authority == _ETCD else "a control plane host"
-        return f"Copy {source} to the same path on {target} that stays, with its owner and mode."
+        sources = [ca.FOLDER if path == ca.KEY else path for path in (*self.of_etcd, *self.of_kubernetes)]
+        target = "a control plane host" if self.of_kubernetes else "an etcd host"
+        return f"Copy {', '.join(sources)} to the same place on {target} that stays. Keep the owners and modes."
 
 
 def list_etcd_keys(facts: HostFacts) -> list[CaKey]:
@@ -65,7 +63,7 @@ def list_etcd_keys(facts: HostFacts) -> list[CaKey]:
 
 def find_leaving_keys(
     leaving: Collection[str], hosts: Mapping[str, AnyFacts], known: HostAddresses
-) -> list[LeavingKey]:
+) -> list[LeavingKeys]:
     """Return the keys that only the `leaving` hosts have. `hosts` has every host that was reached."""
     kept_etcd_keys: list[CaKey] = []
     kept_kubernetes_keys: set[str] = set()
@@ -81,13 +79,14 @@ def find_leaving_keys(
     for name, facts in hosts.items():
         if name not in leaving or not isinstance(facts, HostFacts):
             continue
+        of_etcd = []
         for key in list_etcd_keys(facts):
             if not any(_is_same_key(key, kept) for kept in kept_etcd_keys):
-                keys.append(LeavingKey(name, key.path, _ETCD))
+                of_etcd.append(key.path)
         plane = ControlPlaneHost.of(facts)
-        for path in plane.ca_keys if plane else ():
-            if path not in kept_kubernetes_keys:
-                keys.append(LeavingKey(name, path, _KUBERNETES))
+        of_kubernetes = [path for path in plane.ca_keys if path not in kept_kubernetes_keys] if plane else []
+        if of_etcd or of_kubernetes:
+            keys.append(LeavingKeys(name, tuple(of_etcd), tuple(of_kubernetes)))
     return keys
 
 
@@ -98,14 +97,14 @@ def _is_same_key(key: CaKey, other: CaKey) -> bool:
     return key.path == other.path and not key.public
 
 
-def check_keys_stay(keys: Sequence[LeavingKey], retiring: Sequence[HostFacts]) -> list[Problem]:
-    """Return a problem for each key that would leave, and for each host whose keys are unknown."""
+def check_keys_stay(leaving: Sequence[LeavingKeys], retiring: Sequence[HostFacts]) -> list[Problem]:
+    """Return a problem for each host whose keys would leave, or are unknown."""
     flags = flags_for(LossKind.CA_KEY)
-    decision = f"If you keep the key elsewhere, or need no further certificate from that CA, {rerun_with(flags)}."
+    decision = f"If you keep a copy elsewhere, or need no further certificates, {rerun_with(flags)}."
     problems = []
-    for key in keys:
-        remedy = lines(f"{key.copy_advice} Then rerun.", decision)
-        problems.append(Problem("retire-only-ca-key", key.host, key.summary, remedy, flags))
+    for keys in leaving:
+        remedy = lines(f"{keys.copy_advice} Then rerun.", decision)
+        problems.append(Problem("retire-only-ca-key", keys.host, keys.summary, remedy, flags))
     for facts in retiring:
         if reason := facts.unknown.get("ca"):
             summary = f"Requorum could not read whether it has the only key of etcd's CA ({reason})."

@@ -18,7 +18,7 @@ from requorum.hosts.recovery.roles import Role
 from requorum.hosts.survey.describe import is_past_no_return
 from requorum.run.description import Item
 from requorum.run.diagnosis import RepairWork
-lazy from requorum.hosts.procedures.members.ca_keys import LeavingKey, check_keys_stay, find_leaving_keys
+lazy from requorum.hosts.procedures.members.ca_keys import LeavingKeys, check_keys_stay, find_leaving_keys
 lazy from requorum.hosts.procedures.members.tasks import describe_endpoints
 
 
@@ -99,10 +99,10 @@ class ChangeMembers(Repair):
         members = [name for name in diagnosis.retiring if name in diagnosis.members]
         if not members or run.inventory.consent.allows(LossKind.CA_KEY):
             return []
-        keys = [key for key in self._find_leaving_keys(diagnosis) if key.host in members]
-        return check_keys_stay(keys, [run.reached[name] for name in members])
+        leaving = [keys for keys in self._find_leaving_keys(diagnosis) if keys.host in members]
+        return check_keys_stay(leaving, [run.reached[name] for name in members])
 
-    def _find_leaving_keys(self, diagnosis: HostDiagnosis) -> list[LeavingKey]:
+    def _find_leaving_keys(self, diagnosis: HostDiagnosis) -> list[LeavingKeys]:
         run = self.run
         return find_leaving_keys(diagnosis.retiring, run.all_reached, host_addresses(run.inventory, run.survey))
 
@@ -150,8 +150,8 @@ class ChangeMembers(Repair):
         yield from consequences.about(diagnosis.retiring, "Retire", retirement)
         if diagnosis.retiring:
             yield "Clients", describe_endpoints(self.run)
-            for key in self._find_leaving_keys(diagnosis):
-                yield "CA", f"{key.host}. {key.summary}"
+            for keys in self._find_leaving_keys(diagnosis):
+                yield "CA", f"{keys.host}. {keys.summary}"
         yield from consequences.unreachable_client_hosts(self.run)
         yield from consequences.host_changes(self.run)
 

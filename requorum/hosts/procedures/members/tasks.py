@@ -27,9 +27,9 @@ def list_retirement_tasks(run: Run) -> Iterator[str]:
 
 
 def list_key_tasks(run: Run, leaving: Collection[str]) -> Iterator[str]:
-    """Yield a task for each CA's key that only these hosts have."""
-    for key in find_leaving_keys(leaving, run.all_reached, host_addresses(run.inventory, run.survey)):
-        yield f"{key.host}: {key.summary} Backups will lack it. {key.copy_advice}"
+    """Yield a task for each of these hosts that has a CA's key which no other host has."""
+    for keys in find_leaving_keys(leaving, run.all_reached, host_addresses(run.inventory, run.survey)):
+        yield f"{keys.host}: {keys.summary} Backups will lack such a key. {keys.copy_advice}"
 
 
 def describe_endpoints(run: Run) -> str:
@@ -45,7 +45,7 @@ def describe_endpoints(run: Run) -> str:
 
 
 def _join_endpoints(hosts: Iterable[HostFacts]) -> str:
-    endpoints = []
+    endpoints: list[str] = []
     for facts in hosts:
         remote_urls = [url for url in facts.conf.client_urls if host_of(url) not in THIS_MACHINE]
         endpoints += remote_urls or facts.conf.client_urls

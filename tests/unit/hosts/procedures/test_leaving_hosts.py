@@ -59,8 +59,8 @@ def test_the_last_host_with_the_key_is_not_retired_unasked(examine):
 def test_which_keys_leave(on_leaving, on_staying, leaves):
     leaving = replace(with_keys(HEALTHY[0], on_leaving), certificates=files(certificate("leaf")))
     staying = with_keys(HEALTHY[1], on_staying) if on_staying else HEALTHY[1]
-    keys = find_leaving_keys(names(0), {name(0): leaving, name(1): staying}, {})
-    assert [key.path for key in keys] == ([on_leaving.path] if leaves else [])
+    left = find_leaving_keys(names(0), {name(0): leaving, name(1): staying}, {})
+    assert [keys.of_etcd for keys in left] == ([(on_leaving.path,)] if leaves else [])
 
 
 def test_a_key_stays_only_on_a_host_that_stays(examine):
@@ -78,16 +78,16 @@ def test_keys_that_could_not_be_read_are_not_taken_for_absent(examine):
 def test_the_keys_of_kubernetes_count_too(examine, kept):
     hosts = stacked(HEALTHY[0], ca_keys=KUBERNETES_KEYS), stacked(HEALTHY[1], ca_keys=KUBERNETES_KEYS[:kept])
     problems = examine(*hosts, HEALTHY[2], retire=names(0)).current_diagnosis.problems
-    for problem, path in zip(problems, KUBERNETES_KEYS[kept:], strict=True):
-        assert problem.code == "retire-only-ca-key"
-        assert path in problem.summary
+    assert [problem.code for problem in problems] == ["retire-only-ca-key"] * (kept < 2)
+    for problem in problems:
+        assert problem.summary.endswith(f": {', '.join(KUBERNETES_KEYS[kept:])}.")
 
 
 def test_an_accepted_key_is_named_by_the_plan_and_by_a_task(examine):
     run = examine(with_keys(HEALTHY[0], KEY), *HEALTHY[1:], retire=names(0), accept_ca_loss=True)
     assert run.acts
     assert ca.KEY in dict(ChangeMembers(run).consequences())["CA"]
-    assert any(ca.KEY in task and "Backups will lack it" in task for task in list_tasks(run))
+    assert any(ca.KEY in task and "Backups will lack" in task for task in list_tasks(run))
 
 
 def interrupted(hosts, *flags):
@@ -112,7 +112,7 @@ def test_a_key_does_not_keep_a_removed_member_from_its_fence(examine):
     staying = [healthy(number, members(1, 2)) for number in (1, 2)]
     run = examine(*interrupted([with_keys(stopped(0), KEY), *staying]))
     assert run.acts
-    assert any("Backups will lack it" in task for task in list_tasks(run))
+    assert any("Backups will lack" in task for task in list_tasks(run))
 
 
 def test_a_lost_host_with_the_key_gets_a_task_and_no_refusal(examine):
