@@ -5,7 +5,7 @@ from typing import TypeVar
 
 from requorum.common.problems import BUG_REPORT
 from requorum.remote.errors import RemoteError
-from requorum.remote.recording import recorded_command, recorded_errors, recorded_output
+from requorum.remote.recording import name_command, recorded_errors, recorded_output
 from requorum.remote.result import Output, Result
 
 Parsed = TypeVar("Parsed")
@@ -34,11 +34,8 @@ class UnexpectedOutputError(RemoteError):
 
 def describe_read(answer: Result | Output, reason: str = "") -> str:
     """Return the reason, the command, its exit status and the end of its output, without what the journal would hide."""
-    script = answer.command.strip().splitlines() or [""]
-    is_titled = script[0].startswith("#: ")
-    command = f'the script "{script[0][3:]}"' if is_titled else recorded_command(script[-1])[:SHOWN_CHARACTERS]
     lines = [reason] if reason else []
-    lines += [f"Command: {command}", f"Exit status: {answer.exit}"]
+    lines += [f"Command: {name_command(answer.command)}", f"Exit status: {answer.exit}"]
     lines += _last_lines("Output", recorded_output(answer.command, answer.stdout))
     if answer.stderr.strip():
         lines += _last_lines("Errors", recorded_errors(answer.stderr))

@@ -46,7 +46,14 @@ from requorum.remote.errors import (
 )
 from requorum.remote.etcd_login import VARIABLE, EtcdLogin
 from requorum.remote.local_connection import LocalConnection
-from requorum.remote.recording import harmless, is_harmless, recorded_command, recorded_errors, recorded_output
+from requorum.remote.recording import (
+    harmless,
+    is_harmless,
+    name_command,
+    recorded_command,
+    recorded_errors,
+    recorded_output,
+)
 from requorum.remote.result import CommandEnded, OnCommand, Output, Result, as_text
 from requorum.remote.session_pool import COMMANDS, SessionPool
 from requorum.remote.sudo import Sudo, uses_sudo
@@ -63,6 +70,9 @@ _NO_SUDO = re.compile(r"\bsudo: (command )?not found")  # the wording of bash an
 _SUDO_REFUSED = re.compile(r"^(?!.*command not found).*(sudo|sorry|password)", re.IGNORECASE)
 _OTHER_SHELL = re.compile(r"^requorum-shell=\S*/(fish|t?csh|bsd-csh)$", re.MULTILINE)
 _PASSWORD_NEEDED = re.compile(r"(password|authentication) is required")  # the wording of sudo and of sudo-rs
+_REFUSED_COMMAND = re.compile(r"(is not allowed to execute '[^\s']+) (?:.*'(?= as \S+ on )|.*)")
+"""The command line in sudo's refusal, whose arguments include the script. Its end may have been cut off."""
+_ERROR_CHARACTERS = 600
 
 
 @dataclass(frozen=True, slots=True)
@@ -82,6 +92,15 @@ class _Call:
     route: sudo_log.Route | None = None
     parts: tuple[str, ...] = ()
     """The commands of a batch, which the journal records one by one."""
+
+    @property
+    def name(self) -> str:
+        """What an error calls it. The step that fails describes its change."""
+        if self.change and "\n" in self.shown.strip():
+            return "the change"
+        if self.parts:
+            return f"a batch of {len(self.parts)} reads"
+        return name_command(self.shown)
 
     def redact_ahead(self) -> None:
         """Fill the cache of `recorded_command` while the host works, so that the next command need not wait for it."""
@@ -402,13 +421,11 @@ class Remote:
             call, lambda: (open_sink(), stderr.emptied()), lambda: (f"[{summary()}]", as_text(stderr.data))
         )
         if ended.exit != 0:
-            # A whole script would fill the screen. The journal has it.
-            command = recorded_command(call.script).strip()
-            shown = "the script that sends the data" if "\n" in command else f"`{command}`"
+            errors = recorded_errors(as_text(stderr.data)).strip()[-_ERROR_CHARACTERS:]
             raise RemoteError(
                 self.name,
-                expected=f"exit code 0 from {shown}",
-                found=f"exit code {ended.exit}: {recorded_errors(as_text(stderr.data)).strip() or 'no error output'}",
+                expected=f"exit code 0 from {call.name}",
+                found=f"exit code {ended.exit}: {errors or 'no error output'}",
                 advice="No local copy was saved. The report has the command.",
             )
 
@@ -445,7 +462,7 @@ class Remote:
             goal = "to end or make progress" if is_watched(call.script) else "to end"
             raise DeadlineError(
                 self.name,
-                expected=f"`{recorded_command(call.shown)}` {goal} within {call.seconds:g} s",
+                expected=f"{call.name} {goal} within {call.seconds:g} s",
                 found="it timed out, and the host killed it and its children",
                 advice="It may be partly applied. Check what it changed."
                 if call.change
@@ -533,7 +550,7 @@ class Remote:
                 if error.sent and not may_send_again:
                     raise ConnectionLostError(
                         self.name,
-                        expected=f"the result of `{recorded_command(call.shown)}`",
+                        expected=f"the result of {call.name}",
                         found=f"{error}: the command may or may not have run",
                         advice="Run the same command again. Every step inspects the host before it acts.",
                     ) from None
@@ -689,6 +706,9 @@ def busy_error(host: str) -> RemoteError:
 
 def explain_start_failure(host: Host, exit_code: int, output: str, user: str) -> RemoteError:
     """Return the error that fits the wrapper's output: sudo refused, or the shell lacks something."""
+    output = _REFUSED_COMMAND.sub(r"\1 ...'", output)
+    if len(output) > _ERROR_CHARACTERS:  # A login shell may quote the command line too.
+        output = f"{output[: _ERROR_CHARACTERS // 2]} [...] {output[-_ERROR_CHARACTERS // 2 :]}"
     if uses_sudo(host) and _NO_SUDO.search(output):
         advice = "Install sudo on the host, or log in as root."
         if host.is_local:

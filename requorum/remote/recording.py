@@ -10,6 +10,7 @@ from collections.abc import Callable
 from functools import lru_cache
 
 from requorum.common.parsing.secrets import redact_log
+from requorum.common.text import command_title
 from requorum.remote.redact import redact
 
 OutputFilter = Callable[[str], str]
@@ -17,6 +18,8 @@ OutputFilter = Callable[[str], str]
 
 _CONTENT = re.compile(r"(?<=printf %s )\S+(?= \| base64 -d)|(?<![A-Za-z0-9+/])[A-Za-z0-9+/]{120,}={0,2}")
 """The content of a file in a command. The journal has the change's redacted diff instead."""
+
+_QUOTED_CHARACTERS = 200
 
 _redacting = threading.Lock()
 
@@ -55,6 +58,14 @@ def omitted(text: str) -> str:
 def recorded_errors(stderr: str) -> str:
     """Return what may be recorded of a command's error output, which may quote a service log."""
     return redact_log(redact(stderr)) if stderr else ""
+
+
+def name_command(command: str) -> str:
+    """Return what a message calls a command. A script would fill the screen, so it gets the title that it has in the report."""
+    recorded = recorded_command(command).strip()
+    if "\n" in recorded or len(recorded) > _QUOTED_CHARACTERS:
+        return f'the script "{command_title(recorded)}"'
+    return f"`{recorded}`"
 
 
 def recorded_command(command: str) -> str:

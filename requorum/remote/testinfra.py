@@ -20,7 +20,7 @@ from testinfra.modules.systeminfo import SystemInfo
 
 from requorum.remote.client import Remote
 from requorum.remote.local import LocalRunner
-from requorum.remote.recording import harmless, recorded_command, recorded_errors, recorded_output
+from requorum.remote.recording import harmless, name_command, recorded_errors, recorded_output
 from requorum.remote.result import Result, as_text
 from requorum.remote.step_local import StepLocal
 
@@ -213,7 +213,7 @@ class TestinfraHost(Host):
             declared = harmless(shown) if kwargs.get("record") else _declare_if_known(shown)
             output = recorded_errors(result.stderr) or recorded_output(declared, result.stdout)
             raise AssertionError(
-                f"`{recorded_command(shown)}` exited with code {result.rc}: {output.strip()[-2000:] or 'no output'}"
+                f"{name_command(shown)} exited with code {result.rc}: {output.strip()[-2000:] or 'no output'}"
             )
         return result
 

@@ -25,6 +25,7 @@ from requorum.audit.journal.records import (
 )
 from requorum.common.files import sha256_of
 from requorum.common.problems import Problem
+from requorum.common.text import abridge
 from requorum.common.wording import AfterLoss, Lasting, WithoutBump, as_sentence
 from requorum.plugin.cluster import cluster_of
 from requorum.plugin.output.layout import sentence, unique
@@ -62,6 +63,8 @@ INSPECT_HOST = (
 
 _ErrorType = type[BaseException] | None
 _EXPECTED_ERRORS = (AssertionError, RemoteError, ChangeStoppedError, JournalError, MissingFactError)
+_CHANGE_LINES = 15
+"""A failure shows this much of its change, which may be a site's whole script. The report has the rest."""
 """Errors that get a failure block. Anything else is an interruption or a bug, and propagates unchanged."""
 
 
@@ -406,7 +409,7 @@ class _Phase:
         if isinstance(error, RemoteError):
             return Failure(self.phase, effect, error.host, error.expected, (error.found,), (error.advice,))
         if isinstance(error, ChangeStoppedError):
-            change = "".join(f"\n  {line}" for line in error.change.describe().splitlines())
+            change = "".join(f"\n  {line}" for line in abridge(error.change.describe().splitlines(), _CHANGE_LINES))
             return Failure(self.phase, effect, error.change.host, f"{self.text}:{change}", (error.found,), advice)
         if isinstance(error, JournalError):
             return journal_failure(error, context)

@@ -18,6 +18,7 @@ from requorum.common.threads import start_daemon
 from requorum.common.wording import lines
 from requorum.remote import RemoteError, Result
 from requorum.remote.errors import ConnectionLostError
+from requorum.remote.recording import name_command
 from requorum.remote.result import as_text
 from requorum.statefulset.access.connections import Connection
 from requorum.statefulset.access.kubectl import TIMED_OUT, Kubectl, last_error
@@ -173,15 +174,16 @@ class PodShell:
             yield exchange
             list(exchange.lines())
         self._record(shlex.join(["kubectl", *self._exec, script, *arguments]), exchange, began)
-        expected = f"`{script}` succeeds in the pod {self.pod}"
+        if exchange.exit == 0:
+            return
+        expected = f"{name_command(script)} succeeds in the pod {self.pod}"
         if exchange.exit is None:
             reason = lines("its output has no end marker", last_error(exchange.errors))
             advice = "The connection may have stalled, or the pod may be gone. Run the same command again."
             raise ConnectionLostError(self.member, expected=expected, found=reason, advice=advice)
-        if exchange.exit != 0:
-            reason = last_error(exchange.errors) or f"exit code {exchange.exit}"
-            advice = "Correct what the message names, and run the same command again."
-            raise RemoteError(self.member, expected=expected, found=reason, advice=advice)
+        reason = last_error(exchange.errors) or f"exit code {exchange.exit}"
+        advice = "Correct what the message names, and run the same command again."
+        raise RemoteError(self.member, expected=expected, found=reason, advice=advice)
 
     @property
     def _exec(self) -> list[str]:

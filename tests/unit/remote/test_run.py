@@ -3,6 +3,7 @@
 import hashlib
 import os
 import pickle
+import re
 import signal
 import subprocess
 import threading
@@ -214,6 +215,29 @@ def test_change_whose_connection_drops_is_never_repeated(
     assert becomes_true(lambda: log.read_text() == "x\ny\n")  # it kept running, so the outcome really was unknown
     assert [(event.exit, event.change) for event in reported] == [(None, True)]
     assert remote.run("echo again", change=True).stdout == "again\n"
+
+
+LONG_SCRIPT = "#: count the keys\n" + "true\n" * 500
+
+
+@pytest.mark.parametrize(("is_change", "name"), [(False, 'the script "count the keys"'), (True, "the change")])
+def test_an_error_names_a_script_and_does_not_quote_it(remote: Remote, is_change: bool, name: str) -> None:
+    with pytest.raises(ConnectionLostError) as lost:
+        remote.run(f"{LONG_SCRIPT}{DROP_CONNECTION} sleep 1", change=is_change)
+    assert lost.value.expected == f"the result of {name}"
+    with pytest.raises(DeadlineError) as late:
+        remote.run(f"{LONG_SCRIPT}sleep 5", seconds=0.3, change=is_change)
+    assert late.value.expected == f"{name} to end within 0.3 s"
+
+
+def test_the_script_is_cut_from_the_refusal_of_sudo(start_sshd: Start, connect_to: Connect) -> None:
+    refusal = """echo "Sorry, user ops is not allowed to execute '$*' as root on etcd-0." >&2; exit 1"""
+    remote = connect_to(start_sshd(force=FAKE_SUDO.format(body=refusal)).host(sudo=True))
+    with pytest.raises(SudoRefusedError) as caught:
+        remote.run(LONG_SCRIPT)
+    assert re.fullmatch(
+        r"Sorry, user ops is not allowed to execute '\S+ \.\.\.' as root on etcd-0\.", caught.value.found
+    )
 
 
 def test_connection_that_dropped_while_idle_is_opened_again_also_for_a_change(remote: Remote, tmp_path: Path) -> None:

@@ -79,6 +79,13 @@ def test_a_script_that_has_begun_is_not_repeated(shell, tmp_path):
     assert (tmp_path / "runs").read_text() == "ran\n"
 
 
+@pytest.mark.parametrize("ending", ["exit 3", "kill -9 $PPID"])
+def test_an_error_names_a_script_and_does_not_quote_it(shell, ending):
+    with pytest.raises(RemoteError) as caught:
+        shell.read_output("#: count the keys\n" + "true\n" * 500 + ending)
+    assert caught.value.expected == f'the script "count the keys" succeeds in the pod {shell.pod}'
+
+
 @pytest.mark.parametrize("output", ["", "a", "a\n", "\n\na\n\n"])
 def test_a_steps_command_has_no_input_and_its_exact_result(shell, output):
     result = shell.attempt(f"cat; printf '{output}'; echo why >&2; exit 2", seconds=10)
