@@ -10,7 +10,7 @@ from dataclasses import dataclass
 
 from requorum.common.problems import Problem
 from requorum.common.text import plural
-from requorum.etcd.storage.backend import Db
+from requorum.etcd.storage.backend import DbMember
 from requorum.etcd.versions import capabilities, release_of
 
 V2_CONTENT = r'"Path":"/(1|2/[^/"]+)/[^_]'
@@ -41,9 +41,11 @@ def is_before_upgrade(version: str) -> bool:
     return capabilities(version).has_v2
 
 
-def compare_members(db: Db, voters: Set[int], learners: Set[int], pending: Set[int] = frozenset()) -> Obstacles:
+def compare_members(
+    in_database: Iterable[DbMember], voters: Set[int], learners: Set[int], pending: Set[int] = frozenset()
+) -> Obstacles:
     """Compare the database's list with the real members, except for those with a change that it has yet to apply."""
-    stored = [member for member in db.members if member.id not in pending]
+    stored = [member for member in in_database if member.id not in pending]
     leftovers = {member.id for member in stored} - voters - learners
     stored_learners = {member.id for member in stored if member.is_learner and member.id in voters}
     return Obstacles(frozenset(leftovers), frozenset(stored_learners))

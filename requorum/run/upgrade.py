@@ -7,6 +7,7 @@ from dataclasses import dataclass, replace
 
 from requorum.common.problems import Problem
 from requorum.common.shell import call, shell_script
+from requorum.common.text import first_line
 from requorum.common.threads import read_each
 from requorum.etcd.api.responses import Member
 from requorum.etcd.storage.errors import DataError
@@ -21,7 +22,8 @@ from requorum.etcd.upgrade import (
     v2_request_pattern,
 )
 from requorum.remote import RemoteError
-from requorum.remote.probes.database import FileHost, read_busy_database
+from requorum.remote.probes.database import FileHost, read_stored_members
+from requorum.remote.recording import recorded_errors
 
 _ENTRY_HEAD = r"\x18([\x80-\xff]{0,9}[\x01-\x7f])\x22[\x80-\xff]{0,4}[\x01-\x7f]"
 """Matches the index of a raftpb.Entry, and the length of its data."""
@@ -49,33 +51,42 @@ def examine_upgrade(members: Mapping[str, ServingMember | None]) -> UpgradeFindi
     older = {name: member for name, member in members.items() if member and is_before_upgrade(member.version)}
     if not older and any(members.values()):
         return UpgradeFindings([], "")
-    unread = {name for name, member in members.items() if member is None}
+    reasons = {name: "no answer from etcd" for name, member in members.items() if member is None}
 
     def examine(name: str) -> Obstacles:
         obstacles = Obstacles()
         try:
-            obstacles = read_member_obstacles(older[name])
+            obstacles = _read_member_obstacles(older[name])
             return replace(obstacles, has_v2_data=_has_v2_data(older[name]))
-        except DataError, RemoteError, ValueError:
-            unread.add(name)
-            return obstacles
+        except RemoteError as error:
+            reasons[name] = error.found
+        except (DataError, ValueError) as error:
+            reasons[name] = str(error)
+        return obstacles
 
     problems = describe_obstacles(read_each(older, examine))
-    unknown = (
-        f"it is unknown whether the data of {', '.join(sorted(unread))} suits etcd 3.6. That takes a serving member, "
-        "access to its files, a shell and GNU grep. `requorum inspect` can tell from a copy"
-    )
-    return UpgradeFindings(problems, unknown if unread else "")
+    return UpgradeFindings(problems, _describe_unknown(reasons))
 
 
-def read_member_obstacles(member: ServingMember) -> Obstacles:
+def _describe_unknown(reasons: Mapping[str, str]) -> str:
+    """Return which members could not be examined, and why; empty if there are none."""
+    if not reasons:
+        return ""
+    names_by_reason: dict[str, list[str]] = {}
+    for name, reason in sorted(reasons.items()):
+        names_by_reason.setdefault(first_line(recorded_errors(reason), limit=300).rstrip("."), []).append(name)
+    unread = " and ".join(f"{', '.join(names)} ({reason})" for reason, names in names_by_reason.items())
+    return f"it is unknown whether etcd 3.6 accepts the data of {unread}. `requorum inspect` can tell from a copy"
+
+
+def _read_member_obstacles(member: ServingMember) -> Obstacles:
     """Compare a member's database with its member list. Raises DataError and RemoteError."""
     voters = voter_ids_of(member.listed)
     learners = {listed.id for listed in member.listed} - voters
-    db = read_busy_database(member.host, member.snap_dir)
-    if voters.isdisjoint(stored.id for stored in db.members):  # etcd may see other files at this path.
+    stored = read_stored_members(member.host, member.snap_dir)
+    if voters.isdisjoint(entry.id for entry in stored):  # etcd may see other files at this path.
         raise DataError(f"the database in {member.snap_dir} belongs to another cluster")
-    return compare_members(db, voters, learners)
+    return compare_members(stored, voters, learners)
 
 
 def _has_v2_data(member: ServingMember) -> bool:
@@ -85,7 +96,8 @@ def _has_v2_data(member: ServingMember) -> bool:
     script = f"#: look for v2 data\nset -o pipefail\n{shell_script('remote/probes/v2_data.sh')}{search}"
     result = member.host.run(script, seconds=60, clients_data=True)
     if result.exit != 0:
-        raise ValueError(result.stderr)
+        failure = result.stderr.strip() or f"exit status {result.exit}"
+        raise ValueError(f"the search for v2 data has failed: {failure}")
     snapshot_index, content_count, *requests = result.stdout.split()
     if int(content_count):
         return True

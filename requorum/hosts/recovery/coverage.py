@@ -8,6 +8,7 @@ from requorum.hosts.recovery.fixtures.cluster import Cluster
 from requorum.hosts.recovery.roles import Role
 from requorum.hosts.recovery.run import Run
 from requorum.plugin.steps.step import NOT_COMPARED
+from requorum.run.unknown import UnreachableHost
 from requorum.run.verdict import Verdict
 
 UNREACHABLE = "the host is unreachable"
@@ -39,7 +40,14 @@ def unreadable_hosts(run: Run, role: str) -> dict[str, str]:
         survivor = run.current_diagnosis.survivor
         meant = [survivor] if survivor in enabled else enabled[:1]
         reason = f"{NOT_COMPARED} The member through which Requorum compares them does not serve the v2 API."
-    reasons |= {name: reason if name in run.all_reached else UNREACHABLE for name in meant}
+    for name in meant:
+        facts = run.all_hosts.get(name)
+        if name in run.all_reached:
+            reasons[name] = reason
+        elif isinstance(facts, UnreachableHost) and facts.alive:
+            reasons[name] = f"the host {facts.responder}, but could not be surveyed"
+        else:
+            reasons[name] = UNREACHABLE
     reasons |= {name: f"the host {NO_MEMBER}" for name in hosts_without_member(run.survey) if name in meant}
     return {name: why for name, why in reasons.items() if name not in present}
 
@@ -49,8 +57,10 @@ def missing_quorum(run: Run, when: Collection[Verdict]) -> str:
     diagnosis = run.current_diagnosis
     if Verdict.HEALTHY not in when or (diagnosis.verdict in when and (Verdict.LOST in when or not diagnosis.down)):
         return ""
-    has_healthy_member = any(facts.api.is_healthy for facts in run.reached.values())
-    return f"the verdict is {diagnosis.verdict.value}" if has_healthy_member else "no member is healthy"
+    if any(facts.api.is_healthy for facts in run.reached.values()):
+        return f"the verdict is {diagnosis.verdict.value}"
+    has_asked_all = len(run.reached) == len(run.survey) and not any(facts.api.denied for facts in run.reached.values())
+    return "no member is healthy" if has_asked_all else "no member is known to be healthy"
 
 
 def describe_left_out(cluster: Cluster, was_read: Callable[[HostFacts], object] = lambda facts: True) -> str:

@@ -4,16 +4,19 @@ import base64
 import re
 from collections.abc import Generator
 from contextlib import suppress
+from dataclasses import dataclass
 from typing import Protocol
 
-from requorum.common.shell import sh
-from requorum.etcd.storage.backend import Db, Value, read_db, serve
-from requorum.etcd.storage.bolt_reader import Range
+from requorum.common.shell import call, sh, shell_script
+from requorum.etcd.storage.backend import Db, DbMember, Value, find_buckets, read_db, read_member, serve
+from requorum.etcd.storage.bolt_pages import newest_meta
+from requorum.etcd.storage.bolt_reader import Range, scan
 from requorum.etcd.storage.errors import ConcurrentWriteError, DataError
 from requorum.remote import RemoteError, Result
 from requorum.remote.errors import has_disk_error
 
 _ATTEMPTS = 5
+_BUSY_SECONDS = 10
 _GUESSED_BYTES = 1 << 20
 _ANY_FILE = ""
 _FILE_ERROR = re.compile(r"No such file|(Is|Not) a directory|Permission denied|Too many levels")
@@ -41,6 +44,51 @@ def read_busy_database(remote: FileHost, snap: str, name: str = "db") -> Db:
         with suppress(ConcurrentWriteError):
             return read_database(remote, snap, read_db(), name)
     return read_database(remote, snap, read_db(), name)
+
+
+def read_stored_members(remote: FileHost, snap: str) -> tuple[DbMember, ...]:
+    """Read the member list of a database, even if etcd commits more often than once in a round trip.
+
+    Only the list of buckets moves with every commit, so the host copies that at once. The members' own pages stay in
+    place until a member changes. Raises as `read_database` does.
+    """
+    path = f"{snap}/db"
+    copy = call("print_bucket_list", path, _BUSY_SECONDS)
+    script = (
+        f"#: read the database's list of buckets\nset -o pipefail\n{shell_script('remote/probes/bucket_list.sh')}{copy}"
+    )
+    result = remote.run(script, seconds=60, clients_data=True)
+    if result.stdout.strip() == "busy":
+        raise ConcurrentWriteError(f"etcd wrote to its database during every read for {_BUSY_SECONDS} s")
+    offsets = re.findall(r"(?m)^(\d+) ", result.stdout)
+    blocks = _decode_blocks(re.sub(r"(?m)^\d+ ", "", result.stdout))
+    if result.exit != 0 or not blocks or len(blocks) != len(offsets):
+        failure = result.stderr.strip() or f"other output, and exit status {result.exit}"
+        raise RemoteError(remote.name, expected=f"parts of {path}", found=failure, advice="Rerun.")
+
+    image = _RemoteImage(remote, path, dict(zip(map(int, offsets), blocks, strict=True)))
+    meta = newest_meta(blocks[0])
+    members = find_buckets(image, meta).get(b"members")
+    if members is None:
+        return ()
+    return tuple(read_member(key, value) for _, key, value in scan(image, meta, members))
+
+
+@dataclass(frozen=True)
+class _RemoteImage:
+    """A file on a host, of which some blocks are at hand."""
+
+    remote: FileHost
+    path: str
+    blocks: dict[int, bytes]
+    """By their offsets."""
+
+    def __getitem__(self, part: slice, /) -> bytes:
+        size = part.stop - part.start
+        block = self.blocks.get(part.start, b"")
+        if len(block) < size:
+            [block] = _fetch(self.remote, self.path, [(part.start, size)])
+        return block[:size]
 
 
 def read_database(

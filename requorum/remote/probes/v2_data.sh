@@ -22,7 +22,10 @@ print_v2_data() {
     local pattern=$4 directory=$2
     set --
     for path in "$directory"/*-*.wal; do
-        [ -r "$path" ] || return 1
+        [ -r "$path" ] || {
+            echo "$path cannot be read" >&2
+            return 1
+        }
         first=${path##*-}
         [ $((0x${first%.wal})) -gt "$index" ] || set --
         set -- "$@" "$path"

@@ -53,8 +53,8 @@ class Performance:
     """The part of a diagnosis that says how fast and how full the running members are."""
 
     members: tuple[MemberMeasured, ...] = ()
-    speed: Findings = Findings(unknown="no member serves")
-    size: Findings = Findings(unknown="no member serves")
+    speed: Findings = Findings(unknown="no serving member could be measured")
+    size: Findings = Findings(unknown="no serving member could be measured")
     too_slow: frozenset[str] = frozenset()
     """The members that serve reads, but do not count as healthy."""
     relief: Relief | None = None

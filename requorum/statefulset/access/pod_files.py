@@ -33,7 +33,7 @@ _NEEDS_POD = (
 
 @dataclass(frozen=True)
 class MemberContainer:
-    """Runs a script that only reads in a member's own container. Without a shell, the script fails."""
+    """Runs a script that only reads in a member's own container. Without a shell, it raises RemoteError."""
 
     kubectl: Kubectl
     pod: Pod
@@ -45,7 +45,14 @@ class MemberContainer:
     def run(self, script: str, *, seconds: float, clients_data: bool) -> Result:
         # Debian's sh may lack pipefail, which BusyBox has. The journal never gets the output.
         in_best_shell = 'exec "$(command -v bash || echo sh)" -c "$1"'
-        return _run_script(self.kubectl, self.pod, "read the member's files", in_best_shell, script)
+        result = _run_script(self.kubectl, self.pod, "read the member's files", in_best_shell, script)
+        if result.exit == 0:
+            return result
+        if is_shell_missing(result.stderr + result.stdout):
+            raise RemoteError(
+                self.name, expected="a shell", found="etcd's image has no shell", advice="Read a copy of the files."
+            )
+        return replace(result, stderr=last_error(result.stderr))  # kubectl may quote a URL that contains the script.
 
 
 def survey_certificates(surveyor: Surveyor, survey: Survey) -> dict[str, PodCertificates]:

@@ -13,13 +13,16 @@ import pytest
 
 from requorum.cli import main
 from requorum.etcd.api.responses import Member
+from requorum.etcd.storage.bolt_pages import encode_meta, newest_meta
 from requorum.etcd.storage.protobuf import encode_field
 from requorum.offline.salvage.rescue.bolt_writer import write_database
 from requorum.remote import Result
+from requorum.remote.probes import database as probes
 from requorum.run.upgrade import ServingMember, UpgradeFindings, examine_upgrade
 from requorum.statefulset.access.pod_files import MemberContainer
 from tests.unit.builders import member, node, peer
 from tests.unit.etcd.wal_writer import FIRST, Writer, field
+from tests.unit.local_shell import stand_in
 from tests.unit.run.local_files import LocalFiles
 
 LEFTOVERS, LEARNERS, V2_DATA = "upgrade-leftover-members", "upgrade-stored-learners", "upgrade-v2-data"
@@ -178,7 +181,50 @@ def test_v2_requests_count_only_if_they_are_replayed(
 def test_files_that_cannot_be_read_are_not_called_clean(tmp_path: Path, missing: str) -> None:
     write_files(tmp_path)
     (tmp_path / "member" / missing).unlink()
-    assert "etcd-0" in examine(tmp_path).unknown
+    unknown = examine(tmp_path).unknown
+    assert "etcd-0" in unknown
+    assert f"{tmp_path}/member/{os.path.dirname(missing)}/" in unknown
+
+
+class BusyFiles(LocalFiles):
+    """A host whose etcd commits between any two commands, and reuses the page that had the list of buckets."""
+
+    def __init__(self, database: Path) -> None:
+        self._database = database
+
+    def run(self, script: str, *, seconds: float, clients_data: bool) -> Result:
+        content = bytearray(self._database.read_bytes())
+        old = newest_meta(bytes(content))
+        new = replace(old, root=old.pages, pages=old.pages + 1, txid=old.txid + 1)
+        old_root, new_root, meta = (
+            slice(number * old.page_size, (number + 1) * old.page_size) for number in (old.root, new.root, new.txid % 2)
+        )
+        content[new_root] = new.root.to_bytes(8, "little") + content[old_root][8:]
+        content[old_root] = bytes(old.page_size)
+        content[meta] = encode_meta(new)
+        self._database.write_bytes(content)
+        return super().run(script, seconds=seconds, clients_data=clients_data)
+
+
+@pytest.mark.parametrize("count", [3, 80])
+def test_a_database_is_read_while_clients_write(tmp_path: Path, count: int) -> None:
+    write_files(tmp_path, [replace(member(0), id=member(0).id + number) for number in range(count)])
+    host = BusyFiles(tmp_path / "member/snap/db")
+    serving = ServingMember(host, "3.5.16", [member(0)], f"{tmp_path}/member/snap", f"{tmp_path}/member/wal")
+    findings = examine_upgrade({"etcd-0": serving})
+    assert codes_of(findings) == [LEFTOVERS]
+    assert f"{count - 1} former members" in findings.problems[0].summary
+
+
+def test_a_database_that_changes_during_every_read_is_called_busy(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    write_files(tmp_path)
+    commit = f"head -c 8 /dev/urandom | /bin/dd of={tmp_path}/member/snap/db bs=8 seek=5 conv=notrunc status=none"
+    stand_in(tmp_path / "bin", "dd", f'/bin/dd "$@"; {commit}')
+    monkeypatch.setenv("PATH", f"{tmp_path}/bin:{os.environ['PATH']}")
+    monkeypatch.setattr(probes, "_BUSY_SECONDS", 0)
+    assert "etcd-0 (etcd wrote to its database during every read" in examine(tmp_path).unknown
 
 
 def test_the_files_of_another_cluster_are_no_evidence(tmp_path: Path) -> None:
@@ -199,5 +245,22 @@ def test_a_pod_is_read_through_its_own_shell(tmp_path: Path) -> None:
     assert codes_of(examine_upgrade({"etcd-0": serving})) == [LEFTOVERS]
 
 
+@pytest.mark.parametrize(
+    ("errors", "reason"),
+    [
+        ('exec: "sh": executable file not found in $PATH', "etcd's image has no shell"),
+        (
+            'error: Post "https://node.invalid/exec?command=print_bucket_list": EOF',
+            'error: Post "https://node.invalid/exec": EOF',
+        ),
+    ],
+)
+def test_a_pod_that_cannot_be_read_gets_the_true_reason(errors: str, reason: str) -> None:
+    kubectl = SimpleNamespace(attempt=lambda words, **_: Result("", 1, "", errors, 0))
+    container = MemberContainer(kubectl, SimpleNamespace(name="etcd-0", container={"name": "etcd"}))
+    serving = ServingMember(container, "3.5.16", TWO, "/data/member/snap", "/data/member/wal")
+    assert f"etcd-0 ({reason})" in examine_upgrade({"etcd-0": serving}).unknown
+
+
 def test_a_member_that_does_not_serve_is_not_called_clean() -> None:
-    assert "etcd-1" in examine_upgrade({"etcd-1": None}).unknown
+    assert "etcd-1 (no answer from etcd)" in examine_upgrade({"etcd-1": None}).unknown

@@ -227,6 +227,8 @@ class FakeRemote:
             return _join(self._read_settings(script))
         if blocks := re.findall(r"(?m)^dd if=(\S+) skip=(\d+) count=(\d+) .* \| base64 -w0; echo$", script):
             return _join(encode(self._read(path)[int(at) :][: int(count)]) for path, at, count in blocks)
+        if heading == "#: read the database's list of buckets":  # The other pages are then read one by one.
+            return f"0 {encode(self._read(shlex.split(last)[1])[:8192])}\n"
         if "[.]snap$" in script:
             directories = (shlex.split(heading)[1], shlex.split(last)[3])
             return _join(name for directory in directories for name in self._list(directory))

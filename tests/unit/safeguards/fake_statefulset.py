@@ -197,6 +197,8 @@ class FakeKubectl(Kubectl):
         if blocks := re.findall(r"(?m)^dd if=(\S+) skip=(\d+) count=(\d+) ", script):
             parts = [disk.get(path, b"")[int(at) :][: int(count)] for path, at, count in blocks]
             return b"".join(base64.b64encode(part) + b"\n" for part in parts)
+        if script.startswith("#: read the database's list of buckets"):  # The other pages are then read one by one.
+            return b"0 " + base64.b64encode(disk.get(script.split()[-2], b"")[:8192]) + b"\n"
         if script.startswith("#: look for v2 data"):
             return b"0\n0\n"
         if script == "date +%s":

@@ -40,7 +40,7 @@ def _compare_with_wal(inspection: Inspection, db: Db) -> Obstacles:
     members = DataDir(log, db, "", raft=inspection.raft).members
     voters = voter_ids_of(members)
     pending = {change.node_id for change in log.conf_changes if change.index > inspection.applied}
-    return compare_members(db, voters, {member.id for member in members} - voters, pending)
+    return compare_members(db.members, voters, {member.id for member in members} - voters, pending)
 
 
 def _compare_with_conf_state(db: Db) -> Obstacles:
@@ -53,7 +53,7 @@ def _compare_with_conf_state(db: Db) -> Obstacles:
     # A restore keeps the old cluster's state until the next change of members.
     if not voters or not voters | learners <= {member.id for member in db.members}:
         return Obstacles()
-    return compare_members(db, voters, learners)
+    return compare_members(db.members, voters, learners)
 
 
 def _has_v2_data(inspection: Inspection) -> bool:

@@ -30,6 +30,13 @@ def test_an_unreachable_host_is_listed(tmp_path: Path, role: Role) -> None:
     assert unreadable_hosts(run(tmp_path, healthy(0), healthy(1), healthy(2)), role) == {}
 
 
+def test_a_host_that_refuses_the_login_is_not_called_unreachable_or_unhealthy(tmp_path: Path) -> None:
+    refusing = [UnreachableHost(name(number), "no key is accepted", "", alive=True) for number in range(3)]
+    reasons = unreadable_hosts(run(tmp_path, healthy(0), healthy(1), refusing[2]), Role.REACHED)
+    assert reasons == {name(2): "the host responds, but could not be surveyed"}
+    assert missing_quorum(run(tmp_path, *refusing), ANSWERS) == "no member is known to be healthy"
+
+
 def test_a_stopped_member_is_listed_only_for_checks_that_query_it(tmp_path: Path) -> None:
     found = run(tmp_path, healthy(0), healthy(1), stopped(2))
     assert unreadable_hosts(found, Role.MEMBERS) == {name(2): "its member is not healthy"}
