@@ -10,6 +10,7 @@ from dataclasses import dataclass
 
 from requorum.common.problems import Problem
 from requorum.common.text import plural
+from requorum.etcd.api.responses import Member
 from requorum.etcd.storage.backend import DbMember
 from requorum.etcd.versions import capabilities, release_of
 
@@ -49,6 +50,27 @@ def compare_members(
     leftovers = {member.id for member in stored} - voters - learners
     stored_learners = {member.id for member in stored if member.is_learner and member.id in voters}
     return Obstacles(frozenset(leftovers), frozenset(stored_learners))
+
+
+def warn_of_join(versions: Iterable[str]) -> str:
+    """Return the obstacle that a join leaves if a member or the joiner has one of these versions; empty if there is none.
+
+    Those releases never rewrite a member's record, so no request removes the obstacle, and neither does a restart. A join
+    as a voter would leave none, but its failure could cost the quorum.
+    """
+    affected = sorted({version for version in versions if capabilities(version).forgets_promotion})
+    if not affected:
+        return ""
+    return (
+        f"A join leaves an obstacle to etcd 3.6, because etcd {affected[0]} goes on storing the new member as a learner. "
+        f"That does no harm on 3.5. {_REPAIR_MEMBERS}"
+    )
+
+
+def is_join_voluntary(members: Iterable[Member], serving_ids: Set[int]) -> bool:
+    """Return whether no voter has failed. In an outage, the operator has no choice, and `check` warns afterwards."""
+    voter_ids = {member.id for member in members if not member.is_learner}
+    return bool(voter_ids) and voter_ids <= serving_ids
 
 
 def v2_request_pattern(version: str) -> str:

@@ -46,6 +46,8 @@ class Capabilities:
     """A member can be added as a learner. An older etcd silently adds a voter instead."""
     forces_with_learner: Annotated[bool, _Range((3, 4, 14))]
     """`--force-new-cluster` survives a WAL that adds a learner (etcd issue 12285)."""
+    forgets_promotion: Annotated[bool, _Range((3, 5, 1), (3, 5, 20))]
+    """The database goes on listing a promoted member as a learner (etcd issue 19557)."""
     saves_index_early: Annotated[bool, _Range((3, 5), (3, 5, 3))]
     """The consistent index can be saved before the write that it covers."""
     defragments_unsafely: Annotated[bool, _Range((3, 5), (3, 5, 6))]

@@ -10,6 +10,7 @@ from requorum.audit.report import terms
 from requorum.common import invocation
 from requorum.common.request import Request
 from requorum.etcd.alarms import describe_alarms
+from requorum.etcd.upgrade import is_join_voluntary, warn_of_join
 from requorum.inventory import Inventory
 from requorum.k3s.internal import ServerHost
 from requorum.k3s.missing_writes import take_servers_checkpoint
@@ -50,6 +51,18 @@ class Advice(Description[K3sRun]):
         # After a lost quorum, the last block of the output already states the loss.
         if diagnosis.loss and diagnosis.verdict is not Verdict.LOST:
             yield "data loss", diagnosis.loss
+        if warning := self._warn_of_join():
+            yield "warning", warning
+
+    def _warn_of_join(self) -> str:
+        answers = [server.api for server in self.run.survey.servers.values() if server.is_serving]
+        listed = answers[0].members if answers else None
+        if listed is None or not self.run.work.rejoins:
+            return ""
+        statuses = [api.status for api in answers if api.status]
+        if not is_join_voluntary(listed.members, {status.member_id for status in statuses}):
+            return ""
+        return warn_of_join(status.version for status in statuses)
 
     def explain_verdict(self) -> str:
         if any(problem.code == "alarm-nospace" for problem in self.run.work.findings):

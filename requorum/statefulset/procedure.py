@@ -14,6 +14,7 @@ from requorum.common.no_auth import describe_accepted
 from requorum.common.text import plural
 from requorum.common.wording import Routine, lines
 from requorum.etcd.snapshot import LATEST
+from requorum.etcd.upgrade import is_join_voluntary, warn_of_join
 from requorum.run.description import REASON, Description, Item
 from requorum.run.diagnosis import RollbackPlan
 from requorum.run.patroni.rules import make_plan
@@ -103,6 +104,7 @@ class Recovery(Description[StatefulSetRun]):
             yield "Replace", f"{replacement.pod}. {replacement.reason}"
         if work.replacements:
             yield "Join", "One pod at a time joins as a new member. Its old files are moved aside on its own volume."
+            yield from self._warn_of_join()
         yield from self._describe_left_out()
         if rollout := describe_rollout(survey, work.restarted):
             yield "Warning", rollout
@@ -115,6 +117,14 @@ class Recovery(Description[StatefulSetRun]):
                 f"A rollout is pending. After the repair, it restarts {outdated}, which can interrupt writes.",
             )
         yield "Data loss", self.run.current_diagnosis.loss
+
+    def _warn_of_join(self) -> Iterator[Item]:
+        survey = self.run.survey
+        statuses = [replica.status for replica in survey.serving if replica.status]
+        if not is_join_voluntary(survey.members.members, {status.member_id for status in statuses}):
+            return
+        if warning := warn_of_join(status.version for status in statuses):
+            yield "Warning", warning
 
     def _describe_left_out(self) -> Iterator[Item]:
         work = self.run.work

@@ -5,6 +5,7 @@ from collections.abc import Collection, Iterator, Sequence
 from requorum.common import invocation
 from requorum.common.wording import Routine
 from requorum.etcd.bump import Bump
+from requorum.etcd.upgrade import is_join_voluntary, warn_of_join
 from requorum.hosts.diagnosis.lineage import is_freshly_bootstrapped
 from requorum.hosts.diagnosis.verdict.dataless import is_fence_unwritable
 from requorum.hosts.diagnosis.verdict.postponed import left_out_hosts
@@ -22,7 +23,7 @@ from requorum.hosts.procedures.restart_order import Moment, can_spare_a_member
 from requorum.hosts.recovery.joins.emptied import find_hosts_to_learn
 from requorum.hosts.recovery.roles import Role
 from requorum.hosts.recovery.run import Run
-from requorum.run.description import COMPANIONS, PROTECTION, REASON, REVISION, Item
+from requorum.run.description import COMPANIONS, PROTECTION, REASON, REVISION, WARNING, Item
 from requorum.run.patroni.plan import PatroniPlan
 from requorum.run.verdict import Verdict
 
@@ -53,6 +54,7 @@ def host_changes(run: Run) -> Iterator[Item]:
     """Yield what changes on the hosts that end as members."""
     yield from _moves(run)
     yield from _joins(run, run.current_diagnosis)
+    yield from _upgrade_obstacle(run)
     yield from _runtime_changes(run)
     yield from describe_companions(run, _find_stopped_hosts(run))
 
@@ -189,6 +191,22 @@ def _joins(run: Run, diagnosis: HostDiagnosis) -> Iterator[Item]:
         if not order.problems:
             issued = f"New certificates ({', '.join(order.kinds)}) will be signed on {order.authority}."
             yield "Certs", f"{order.host}. {issued} The old ones will be backed up."
+
+
+def _upgrade_obstacle(run: Run) -> Iterator[Item]:
+    """Yield what a voluntary join means for an upgrade to etcd 3.6."""
+    diagnosis = run.current_diagnosis
+    if not diagnosis.joiners or diagnosis.verdict is Verdict.RESTORE:
+        return
+    serving = [facts for facts in run.reached.values() if facts.api.is_healthy]
+    listed = serving[0].api.members if serving else None
+    is_voluntary = listed is not None and is_join_voluntary(listed.members, {facts.member_id for facts in serving})
+    if not (is_voluntary or run.is_drill):
+        return
+    versions = [facts.api.status.version for facts in serving if facts.api.status]
+    versions += [run.reached[name].machine.etcd_version for name in (diagnosis.survivor, *diagnosis.joiners)]
+    if warning := warn_of_join(versions):
+        yield WARNING, warning
 
 
 def _runtime_changes(run: Run) -> Iterator[Item]:

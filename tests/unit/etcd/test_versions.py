@@ -18,6 +18,8 @@ from requorum.etcd.versions import capabilities
         ("v2_by_default", "3.4.0", "3.3.25"),
         ("has_learners", "3.3.27", "3.4.0"),
         ("forces_with_learner", "3.4.13", "3.4.14"),
+        ("forgets_promotion", "3.5.0", "3.5.1"),
+        ("forgets_promotion", "3.5.20", "3.5.19"),
         ("saves_index_early", "3.5.3", "3.5.2"),
         ("saves_index_early", "3.4.37", "3.5.0"),
         ("defragments_unsafely", "3.4.37", "3.5.0"),
