@@ -7,8 +7,9 @@ import pytest
 from requorum.etcd.storage.backend import read_db, read_image
 from requorum.etcd.storage.bolt_pages import newest_meta
 from requorum.etcd.storage.errors import ConcurrentWriteError, DataError
+from requorum.offline.salvage.rescue.bolt_writer import write_database
 from requorum.remote import RemoteError
-from requorum.remote.probes.database import read_database
+from requorum.remote.probes.database import read_database, read_stored_members
 from tests.fuzz.mutations import PAGE
 from tests.fuzz.seeds import make_database
 from tests.unit.local_shell import LocalShell
@@ -27,6 +28,14 @@ def read(directory: Path, content: bytes) -> int:
 def test_an_unchanged_database_is_read_again_in_one_round_trip(tmp_path: Path) -> None:
     assert read(tmp_path, make_database()) > 1
     assert read(tmp_path, make_database()) == 1
+
+
+@pytest.mark.parametrize("count", [3, 300], ids=["one page", "a branch"])
+def test_the_list_of_buckets_is_copied_in_one_round_trip(tmp_path: Path, count: int) -> None:
+    write_database(tmp_path / "db", {b"bucket-%03d" % number: () for number in range(count)}, checksum=False)
+    shell = LocalShell()
+    assert read_stored_members(shell, str(tmp_path)) == ()
+    assert len(shell.asked) == 1
 
 
 def test_a_changed_database_is_read_as_it_is_now(tmp_path: Path) -> None:
