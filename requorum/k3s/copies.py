@@ -18,6 +18,7 @@ from requorum.etcd.storage.errors import DataError
 from requorum.etcd.survival.decision import is_ahead_of_all
 from requorum.inventory import Inventory
 from requorum.k3s.facts import ASIDE_PREFIX, Server, Survey, server_command, survey_servers
+from requorum.k3s.other_members import find_running_members
 from requorum.offline.backups.database_file import FileImage, has_checksum
 from requorum.offline.backups.snapshot_file import SnapshotError
 from requorum.offline.salvage.inputs import Input, open_inputs
@@ -25,6 +26,7 @@ from requorum.offline.salvage.inspection.member import Inspection, inspect_input
 from requorum.remote import LocalDiskFullError, Remote, RemoteError, temp_directory
 from requorum.remote.client import BULK_BYTES
 from requorum.remote.probes.database import read_database
+from requorum.run.other_data import OtherMembers
 from requorum.run.unknown import Needed
 
 _REPLACED = re.compile(rf"/db/({ASIDE_PREFIX}|etcd-old-)")
@@ -98,6 +100,11 @@ class Copies:
                 if inspection and (needs_base or self._is_ahead(inspection, serving)):
                     copies.append(Copy([server], inspection, path))
         return copies
+
+    def find_running_members(self, server: Server) -> OtherMembers | None:
+        """Return the running members that only the other data of a cluster's only server names."""
+        surveyed = [address for other in self._survey.servers.values() for address in other.addresses]
+        return find_running_members(self._remotes[server.name], server, surveyed)
 
     def _is_ahead(self, spare: Inspection, serving: Sequence[int]) -> bool:
         if serving:

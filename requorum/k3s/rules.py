@@ -37,6 +37,7 @@ from requorum.offline.backups.snapshot_file import SnapshotError
 from requorum.run.diagnosis import Diagnosis
 from requorum.run.force_guard import ServingMember, check_force_requested
 from requorum.run.loss import Loss
+from requorum.run.other_data import ask_about_other_members
 from requorum.run.outvoted import describe_outvoted, is_outvoted
 from requorum.run.verdict import Verdict
 
@@ -123,12 +124,24 @@ class Judge:
             kept = self._kept
         except RefusalError as refusal:
             raise RefusalError(self._add_lost_servers(refusal.problems)) from None
+        refuse_if(self._check_other_members())
         # Under the CORRUPT alarm, the members' keys may differ, and no start clears it.
         if kept.needs_salvage or self._list_alarms(CORRUPT):
             return self._restore()
         if self._has_quorum():
             return self._repair()
         return self._start_or_restore()
+
+    def _check_other_members(self) -> Iterator[Problem]:
+        """Yield a problem if the only member was reset to a cluster of its own, and the other servers still run."""
+        if len(self._members) != 1:
+            return
+        revisions = [(server, server.revision) for server in self._kept.serving]
+        revisions += [(copy.server, copy.inspection.highest_revision) for copy in self._kept.idle]
+        for server, revision in revisions:
+            others = self.copies.find_running_members(server)
+            if others:
+                yield ask_about_other_members(server.name, server.ssh_address, others, revision)
 
     def _add_lost_servers(self, problems: Sequence[Problem]) -> Sequence[Problem]:
         """Add the servers that the recommended history needs to be declared lost, so that one command decides both."""

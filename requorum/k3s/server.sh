@@ -102,7 +102,7 @@ print_server_etcd() {
 
 # Print every other directory that has a database or a WAL.
 print_server_nearby_data() {
-    local server_dir=$1
+    local server_dir=$1 member
     # `db` is named too, because it may be a link, and -H follows only those that are named.
     # At its start, k3s makes a temporary copy of the data under one of the two pruned names.
     timeout 10 find -H "$server_dir" "$server_dir/db" -maxdepth 6 \
@@ -111,7 +111,11 @@ print_server_nearby_data() {
         sed 's,/[^/]*$,,' |
         sort -u |
         grep -Fxv "$server_dir/db/etcd/member" |
-        sed 's/^/nearby=/'
+        while IFS= read -r member; do
+            # If the server has lost its own data, unwanted data may be all that is left.
+            [[ -s $server_dir/db/etcd/member/snap/db && $member/requorum-unwanted -nt $member/snap/db ]] && continue
+            echo "nearby=$member"
+        done
 }
 
 print_server_newest_snapshot() {

@@ -23,7 +23,7 @@ from requorum.statefulset.access.pod_files import has_deleted_database
 from requorum.statefulset.access.pods import START_SECONDS
 from requorum.statefulset.access.programs import TOOLS_ADVICE, describe_missing
 from requorum.statefulset.access.session import MemberShell
-from requorum.statefulset.data.nearby import check_empty_members
+from requorum.statefulset.data.nearby import check_serving_members
 from requorum.statefulset.data.patroni import ask_from
 from requorum.statefulset.facts.marker import Marker, parse_marker
 from requorum.statefulset.facts.obstacles import Obstacle
@@ -91,7 +91,7 @@ class StatefulSet:
     def faults(self, member: str = "") -> list[Problem]:
         """Return what the survey has found wrong with a member or, without one, with the cluster as a whole."""
         problems = [problem for problem in find_faults(self.survey) if problem.host == member]
-        return problems if member else [*problems, *check_empty_members(self._session.kubectl, self.survey)]
+        return problems if member else [*problems, *check_serving_members(self._session.kubectl, self.survey)]
 
     def check_recoverable(self) -> list[Problem]:
         """Return what would refuse a rebuild. A check creates no pod, so it cannot try everything."""

@@ -19,6 +19,7 @@ from requorum.common.threads import read_each
 from requorum.etcd.tls.certificates import is_address
 from requorum.hosts.diagnosis.addresses import is_anywhere
 from requorum.hosts.diagnosis.assessment.origins import is_blank
+from requorum.hosts.diagnosis.hazards.left_behind import find_outweighing_data
 from requorum.hosts.diagnosis.lineage import own_id
 from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.facts.marker import urls_of
@@ -27,6 +28,7 @@ from requorum.hosts.launchers.facts.offline import advise_talos
 from requorum.hosts.survey.discovery.discover import Hints
 from requorum.hosts.survey.errors import ReprovisionedError, UndiscoveredError
 from requorum.hosts.survey.histories import read_busy_member
+from requorum.hosts.survey.nearby import has_data_to_compare, read_nearby_data
 from requorum.hosts.survey.questions import Questions
 from requorum.hosts.survey.responder import with_own_response
 from requorum.inventory.address import address_fault, canonical_address, name_fault
@@ -35,24 +37,26 @@ from requorum.inventory.ssh_config import current_user
 from requorum.inventory.this_machine import is_this_machine
 from requorum.k3s.facts import name_node, read_server
 from requorum.k3s.init import find_program, list_members
+from requorum.k3s.other_members import find_running_members
 from requorum.k3s.settings import SettingsError
 from requorum.remote import Remote, RemoteError, UnreachableError, harmless
 from requorum.remote.errors import PortClosedError, UnresolvedError
 from requorum.remote.prepare import prepare_logins
 from requorum.remote.sudo import uses_sudo
+from requorum.run.other_data import OtherMembers
 
 _TRY_ANOTHER = "If the cluster has other members, run the command with another member's host."
-_NO_MEMBER = "initial-cluster also lists hosts that have no member: {hosts}. Add those that should join again."
+_NO_MEMBER = "{origin} also lists hosts that have no member: {hosts}. Add those that should join again."
 _NOT_ASKED = (
-    "initial-cluster also lists hosts that could not be asked: {hosts}. They are not in the member list on {given}, "
+    "{origin} also lists hosts that could not be asked: {hosts}. They are not in the member list on {given}, "
     "but may still run etcd. Add them unless they were removed on purpose."
 )
 _HAS_DATA = (
-    "initial-cluster also lists hosts that have etcd's data or process, but report no members: {hosts}. They are not "
+    "{origin} also lists hosts that have etcd's data or process, but report no members: {hosts}. They are not "
     "in the member list on {given}. Add them unless they were removed on purpose, because their data may be newer."
 )
 _OTHER_CLUSTER = (
-    "initial-cluster also lists hosts that run a cluster without {given}: {hosts}. If your clients use that cluster, "
+    "{origin} also lists hosts that run a cluster without {given}: {hosts}. If your clients use that cluster, "
     "run the command with one of its hosts."
 )
 _EMPTIED_FIRST_NODE = (
@@ -64,7 +68,7 @@ _OTHER_API_SERVERS = (
     "node, as with external etcd, under `masters`."
 )
 _SPLIT = (
-    "The member list on {given} lacks these hosts, but their running cluster still lists it: {hosts}. It may have been "
+    "The member list on {given} lacks these hosts, but their cluster still lists it: {hosts}. It may have been "
     "restored or forced alone. The inventory has the hosts of both lists, so that a plan can compare their data."
 )
 _EACH_ALONE = (
@@ -83,6 +87,8 @@ class Peer:
     client_hosts: tuple[str, ...] = ()
     is_source: bool = False
     """It runs on the host that was read."""
+    folder: str = ""
+    """The unused data on that host that names it, if it is not in the member list."""
 
 
 _AddressOf = Callable[[Peer], str]
@@ -97,7 +103,7 @@ class Membership:
     """Where the list was found, such as "its data directory"."""
     notes: tuple[str, ...] = ()
     unlisted: tuple[Peer, ...] = ()
-    """Those that only `initial-cluster` names. Either they have left the cluster, or this host has."""
+    """Those that only `initial-cluster` or unused data names. Either they have left the cluster, or this host has."""
     comments: tuple[str, ...] = ()
     is_serving: bool = False
     """The member that was read has quorum and no alarm."""
@@ -110,6 +116,8 @@ class _Answer:
     note: str
     peers: tuple[Peer, ...] = ()
     """The other members of its cluster, if they belong in the inventory."""
+    name: str = ""
+    """What its member calls itself, if that was read."""
 
 
 def _read_source(host: DraftHost, unit: str, options: LaunchOptions) -> HostFacts:
@@ -131,10 +139,12 @@ def _read_facts(host: DraftHost, hints: Hints) -> HostFacts:
         surveyor = create_surveyor({host.name: remote}, {host.name: hints})
         facts = with_own_response(surveyor.read_host(host.name), surveyor.data)
         if facts.api.members is None and facts.has_data:
-            return replace(facts, data=surveyor.data(facts))
-        if facts.advisor.implies_control_plane and facts.api.members and len(facts.api.members.members) == 1:
+            facts = replace(facts, data=surveyor.data(facts))
+        elif facts.advisor.implies_control_plane and facts.api.members and len(facts.api.members.members) == 1:
             # Only its data tells a cluster of one node from a first node that has bootstrapped again.
-            return replace(facts, live_data=read_busy_member(remote, facts))
+            facts = replace(facts, live_data=read_busy_member(remote, facts))
+        if has_data_to_compare(facts):
+            facts = read_nearby_data({host.name: remote}, facts, [facts])
         return facts
 
 
@@ -213,6 +223,8 @@ def find_members(facts: HostFacts) -> Membership:
     # The member list may have an outdated name or peer URL for this host, so its settings count too.
     known = [*peers, Peer(conf.name, _hosts(conf.peer_urls))]
     unlisted = [peer for peer in initial if not any(_is_same(peer, p) or peer.name == p.name for p in known)]
+    unlisted = _add_members_of_other_data(unlisted, known, facts.other_members)
+    notes += [problem.headline for problem in find_outweighing_data([facts])]
     comments: tuple[str, ...] = ()
     if facts.advisor.implies_control_plane:
         comments = (_OTHER_API_SERVERS,)
@@ -227,6 +239,18 @@ def find_members(facts: HostFacts) -> Membership:
     peers = [replace(p, peer_hosts=resolve(p.peer_hosts), client_hosts=resolve(p.client_hosts)) for p in peers]
     unlisted = [replace(peer, peer_hosts=resolve(peer.peer_hosts)) for peer in unlisted]
     return Membership(_in_order(peers), source, tuple(notes), tuple(unlisted), comments, is_serving(facts.api))
+
+
+def _add_members_of_other_data(unlisted: list[Peer], known: list[Peer], others: Sequence[OtherMembers]) -> list[Peer]:
+    """Add the members that only unused data on the host names, such as the data from before a restore."""
+    peers = []
+    for data in others:
+        for member in data.members:
+            hosts = _hosts(member.peer_urls)
+            peer = Peer(member.name, hosts, folder=data.folder)
+            if hosts and not any(_is_same(peer, listed) for listed in known):
+                peers.append(peer if peer.name else replace(peer, name=hosts[0]))
+    return _distinct([*_in_order(peers), *unlisted])
 
 
 def _with_source(peers: list[Peer], own: Peer) -> list[Peer]:
@@ -248,7 +272,7 @@ def _in_order(peers: list[Peer]) -> tuple[Peer, ...]:
 
 
 def _ask_unlisted(membership: Membership, given: DraftHost, unit: str, options: LaunchOptions) -> Membership:
-    """Ask the hosts that only `initial-cluster` names. After a restore or a force by hand, they run the real cluster."""
+    """Ask the hosts that the member list lacks. After a restore or a force by hand, they run the real cluster."""
     if not membership.unlisted:
         return membership
     source = next(peer for peer in membership.peers if peer.is_source)
@@ -258,12 +282,14 @@ def _ask_unlisted(membership: Membership, given: DraftHost, unit: str, options: 
             hosts[peer.name] = draft_from_members(replace(membership, peers=(*membership.peers, peer)), given).etcd[-1]
     probes = _probe_hosts(list(hosts.values()), given)
 
+    folders = {peer.name: peer.folder for peer in membership.unlisted}
+
     def ask(name: str) -> _Answer:
         if name not in hosts or probes[hosts[name].name].error is not None:
             return _Answer(_NOT_ASKED)
         host = probes[hosts[name].name].host
         try:
-            return _judge_unlisted(_read_source(host, unit, options), source)
+            return _judge_unlisted(_read_source(host, unit, options), source, is_in_other_data=bool(folders[name]))
         except ReprovisionedError:
             return _Answer(_NO_MEMBER)
         except RemoteError, MemberListError:
@@ -274,29 +300,43 @@ def _ask_unlisted(membership: Membership, given: DraftHost, unit: str, options: 
     names_by_note = defaultdict(list)
     for peer in membership.unlisted:
         answer = answers[peer.name]
-        if answer.note in (_SPLIT, _EACH_ALONE):
-            # The other list may not have this host at the address at which it has just responded.
-            peers += [peer, *answer.peers]
+        if answer.note not in (_SPLIT, _EACH_ALONE):
+            continue
+        if answer.name and peer.folder:
+            peers.append(replace(peer, name=answer.name))  # Data may list a member without its name.
+        else:
+            peers.append(peer)
+    # These come last, because they may not have a host at the address at which it has just responded.
+    for answer in answers.values():
+        peers += answer.peers
     peers = _distinct(peers)
     for peer in membership.unlisted:
         note = answers[peer.name].note
         # The other cluster's member list also brings in those of its hosts that are down.
         if note != _EACH_ALONE and any(_is_same(peer, added) for added in peers):
             note = _SPLIT
-        names_by_note[note].append(f"{peer.name} ({', '.join(peer.peer_hosts)})")
-    notes = [note.format(hosts=", ".join(names), given=given.address) for note, names in names_by_note.items()]
+        origin = f"The data in {peer.folder}" if peer.folder else "initial-cluster"
+        addresses = ", ".join(peer.peer_hosts)
+        names_by_note[note, origin].append(addresses if peer.name == addresses else f"{peer.name} ({addresses})")
+    notes = []
+    for (note, origin), names in names_by_note.items():
+        notes.append(note.format(hosts=", ".join(names), given=given.address, origin=origin))
     return replace(membership, peers=_in_order(peers), notes=(*notes, *membership.notes), unlisted=())
 
 
-def _judge_unlisted(facts: HostFacts, source: Peer) -> _Answer:
-    """Return what a host shows that the member list of `source` lacks. Raises MemberListError."""
-    if facts.api.members is None:
+def _judge_unlisted(facts: HostFacts, source: Peer, *, is_in_other_data: bool = False) -> _Answer:
+    """Return what a host shows that the member list of `source` lacks. Raises MemberListError.
+
+    If the unused data on the source names this host, a stopped member counts too. It may have the rest of that history.
+    """
+    is_stopped_member = is_in_other_data and bool(facts.known_members)
+    if facts.api.members is None and not is_stopped_member:
         # A member that was removed on purpose keeps its data too, and a recovery must not bring it back unasked.
         return _Answer(_HAS_DATA if facts.has_data or facts.processes else _NO_MEMBER)
     membership = find_members(facts)
     others = tuple(peer for peer in membership.peers if not peer.is_source and any(map(_is_usable, peer.peer_hosts)))
     if any(_is_same(peer, source) for peer in others):
-        return _Answer(_SPLIT, others)
+        return _Answer(_SPLIT, others, facts.conf.name)
     if not others and any(_is_same(peer, source) for peer in membership.unlisted):
         return _Answer(_EACH_ALONE)
     return _Answer(_OTHER_CLUSTER)  # The host may have been reused for an unrelated cluster.
@@ -384,6 +424,7 @@ def _draft_from_server(first: Probe, unit: str) -> tuple[Draft, dict[str, Probe]
                 return None
             server = read_server(remote, program, unit)
             members = list_members(remote, server)
+            others = find_running_members(remote, server) if len(members) == 1 else None
     except SettingsError as error:
         raise MemberListError(f"{name}: {error}", _TRY_ANOTHER) from None
     except RemoteError as error:
@@ -397,6 +438,12 @@ def _draft_from_server(first: Probe, unit: str) -> tuple[Draft, dict[str, Probe]
     if not any(peer.is_source for peer in peers):
         notes.append(f"{name} has no readable member list that includes it. Add any other server that runs etcd.")
         peers.append(Peer("", (first.host.address,), is_source=True))
+    elif others:
+        peers += [Peer(name_node(member.name), _hosts(member.peer_urls)) for member in others.members]
+        notes.append(
+            f"{name} lists only itself. {others.describe()} At least one of them is running. "
+            "The inventory has them all, so that a plan can compare their data."
+        )
     elif len(peers) == 1:
         notes.append(f"{name} lists only itself. If the cluster has more servers, run the command with one of them.")
     peers = sorted(_distinct(peers), key=lambda peer: peer.name)

@@ -41,6 +41,7 @@ from requorum.offline.logs.contact import Event
 from requorum.remote import lock as hostlock
 from requorum.remote.lock import FREE, HostLock
 from requorum.remote.recording import filtered, harmless
+from requorum.run.other_data import OtherMembers
 from requorum.run.unknown import MissingFactError
 
 
@@ -97,6 +98,8 @@ class HostFacts:
     """The data in `machine.nearby_data`, if the configured data directory has no usable data."""
     left_behind: tuple[NearbyData, ...] = ()
     """The nearby data of this host's cluster that has, or may have, writes which every member lacks."""
+    other_members: tuple[OtherMembers, ...] = ()
+    """The further members that nearby data names, if they are running or that data is in `left_behind`."""
     unrelated_to: frozenset[str] = frozenset()
     """The hosts that share no history with this one: no common WAL entry, and no common database record."""
     move: Move | None = None
@@ -363,6 +366,13 @@ class HostFacts:
     def has_data(self) -> bool:
         """There is a WAL, or there may be one. A data directory without a WAL is not usable."""
         return self.machine.data_has_wal or bool(self.machine.data_hidden)
+
+    @property
+    def known_members(self) -> tuple[Member | DbMember, ...]:
+        """The member list that this member reports, or else that of its data; empty if neither is known."""
+        if self.api.members is not None:
+            return self.api.members.members
+        return self.data.members if self.data else ()
 
     @property
     def members(self) -> tuple[Member, ...]:

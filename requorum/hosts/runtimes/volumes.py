@@ -1,12 +1,13 @@
 """Members whose data is only in their container, so that the host shows none and a restart may destroy it."""
 
 import re
+from dataclasses import replace
 from string import Template
 
 from requorum.common.problems import Problem
 from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.launchers.containers.mounts import Volumes
-from requorum.hosts.launchers.facts.container_data import data_in_pod, data_in_unit, find_unmounted
+from requorum.hosts.launchers.facts.container_data import data_in_pod, data_in_unit, find_unmounted, prefer_data_on_host
 
 
 def check_data_on_host(facts: HostFacts) -> list[Problem]:
@@ -20,8 +21,16 @@ def check_data_on_host(facts: HostFacts) -> list[Problem]:
     if not unmounted:
         return []
     if pod:
-        return [data_in_pod(facts.name, conf, unmounted, pod.manifest, facts.unit.runtime.manifest)]
-    return [data_in_unit(facts.name, facts.unit.runtime.unit, unmounted)]
+        problem = data_in_pod(facts.name, conf, unmounted, pod.manifest, facts.unit.runtime.manifest)
+    else:
+        problem = data_in_unit(facts.name, facts.unit.runtime.unit, unmounted)
+    revisions = {copy.folder: copy.data.revision for copy in facts.left_behind if copy.data.revision}
+    if revisions and not pod:  # The advice for a pod copies nothing, and already leaves the choice to the operator.
+        problem = prefer_data_on_host(problem, revisions, volumes)
+    elif revisions:
+        places = " and ".join(f"{folder} (revision {revision})" for folder, revision in revisions.items())
+        problem = replace(problem, summary=f"{problem.summary} There is etcd data on the host in {places}.")
+    return [problem]
 
 
 def _volumes_of(facts: HostFacts) -> Volumes | None:

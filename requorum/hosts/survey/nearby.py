@@ -8,6 +8,7 @@ from dataclasses import replace
 from pathlib import PurePosixPath
 from urllib.parse import urlsplit
 
+from requorum.common.parsing.urls import host_of
 from requorum.etcd.storage.backend import Db, read_db
 from requorum.etcd.storage.data_dir import DataDir
 from requorum.etcd.storage.errors import DataError
@@ -16,7 +17,7 @@ from requorum.etcd.storage.wal.fork import Writes, find_fork, find_writes
 from requorum.etcd.storage.wal.stretch import Stretch
 from requorum.hosts.diagnosis.assessment.histories import has_history
 from requorum.hosts.diagnosis.assessment.origins import is_blank, revision_of
-from requorum.hosts.diagnosis.hazards.misplaced_data import is_empty_host, lists_host
+from requorum.hosts.diagnosis.hazards.misplaced_data import has_restored_cluster, is_empty_host, lists_host
 from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.facts.machine.nearby_data import ExtraWrites, NearbyData
 from requorum.hosts.facts.without_member import HostWithoutMember
@@ -25,25 +26,36 @@ from requorum.hosts.survey.discovery.emptied_facts import search_data
 from requorum.hosts.survey.forks import readable_wal
 from requorum.hosts.survey.histories import have_common_record
 from requorum.remote import LocalDiskFullError, Remote, RemoteError
+from requorum.remote.probes import ports
 from requorum.remote.probes.database import read_database
+from requorum.run.other_data import OtherMembers, list_further_members
+
+
+def has_data_to_compare(facts: HostFacts) -> bool:
+    """Return whether `read_nearby_data` has anything to read, or an earlier result to correct."""
+    machine = facts.machine
+    return bool(machine.nearby_data or machine.volume_data or _list_siblings(facts) or facts.left_behind)
 
 
 def read_nearby_data(remotes: Mapping[str, Remote], facts: HostFacts, reached: Sequence[HostFacts]) -> HostFacts:
-    """Return a host's facts with `nearby_data` and `left_behind`, and without the directories that do not concern it.
+    """Return a host's facts with `nearby_data`, `left_behind` and `other_members`.
 
+    The directories that do not concern it are left out of `machine.nearby_data`.
     Data that was never written to is dropped: some packages start etcd when they are installed.
     """
     remote = remotes[facts.name]
     members = _choose_members(facts.name, reached)
     folders = []
     copies = []
+    old_copies = []
     for folder in _list_folders(remote, facts):
         snap = _snap_of(folder)
         db = _read_db(remote, snap)
         shared = _find_sharing(remotes, remote, snap, db, members)
         is_old = isinstance(db, Db) and any(db.revision <= revision_of(m) for m in members if m.name in shared)
-        if is_old and not is_empty_host(facts):  # The WAL of an ordinary old copy may be large.
+        if isinstance(db, Db) and is_old and not is_empty_host(facts):  # The WAL of an ordinary old copy may be large.
             folders.append(folder)
+            old_copies.append(NearbyData(folder, DataDir(None, db, "")))
             continue
         data = _read_copy(remote, folder, db)
         if data.unwritten or _is_of_other_cluster(facts, data, members):
@@ -61,7 +73,32 @@ def read_nearby_data(remotes: Mapping[str, Remote], facts: HostFacts, reached: S
         machine=replace(facts.machine, nearby_data=tuple(folders)),
         nearby_data=tuple(copies) if is_empty_host(facts) else (),
         left_behind=tuple(copy for copy in copies if copy.extra),
+        other_members=_find_other_members(remote, facts, [*copies, *old_copies], reached),
     )
+
+
+def _find_other_members(
+    remote: Remote, facts: HostFacts, copies: Sequence[NearbyData], reached: Sequence[HostFacts]
+) -> tuple[OtherMembers, ...]:
+    """Return `HostFacts.other_members`. The ports of those on hosts that were not surveyed are probed."""
+    if is_empty_host(facts) or not facts.known_members:
+        return ()
+    if facts.marker or facts.forced_by or has_restored_cluster(facts):
+        return ()  # A recovery has chosen this data, and the operator has confirmed which members it leaves out.
+    own_urls = [*facts.conf.peer_urls, *(url for member in facts.known_members for url in member.peer_urls)]
+    surveyed = {host_of(url) for host in reached for url in host.conf.peer_urls}
+    other_members = []
+    for copy in copies:
+        if not lists_host(facts, copy.data):
+            continue  # It belongs to another cluster.
+        further = list_further_members(copy.data.members, set(map(host_of, own_urls)), len(facts.known_members))
+        others = OtherMembers(copy.folder, further)
+        unsurveyed = [url for url in others.peer_urls if host_of(url) not in surveyed]
+        listening = ports.probe(remote, unsurveyed)
+        # A copy from before a shrink names members too, but they have stopped, and it has no write of its own.
+        if listening or (further and copy.extra):
+            other_members.append(replace(others, listening=listening))
+    return tuple(other_members)
 
 
 def read_leftover_data(
@@ -132,7 +169,25 @@ def _list_folders(remote: Remote, facts: HostFacts) -> list[str]:
             is_own = lists_host(facts, _read_copy(remote, folder, db))
         if is_own:
             folders.append(folder)
+    for folder in _list_siblings(facts):
+        if folder not in folders and _may_be_larger(remote, facts, folder):
+            folders.append(folder)
     return [folder for folder in folders if not _is_neighbours(facts, folder)]
+
+
+def _list_siblings(facts: HostFacts) -> list[str]:
+    """Return the data beside a single member with a long WAL. A restore on one host of several can go unnoticed for long."""
+    if len(facts.known_members) != 1:
+        return []
+    return [folder for folder in facts.machine.sibling_data if folder != f"{facts.conf.data_dir}/member"]
+
+
+def _may_be_larger(remote: Remote, facts: HostFacts, folder: str) -> bool:
+    """Return whether a database is of this host's cluster, and has more members or writes than the single member."""
+    db = _read_db(remote, _snap_of(folder))
+    if not isinstance(db, Db) or not lists_host(facts, DataDir(None, db, "")):
+        return False
+    return len(db.members) > 1 or db.revision > revision_of(facts)
 
 
 def _is_neighbours(facts: HostFacts, folder: str) -> bool:
@@ -162,10 +217,9 @@ def _may_be_only_copy(facts: HostFacts, data: DataDir, members: Sequence[HostFac
 def _was_replaced_by_restore(data: DataDir, members: Sequence[HostFacts]) -> bool:
     """Return whether a restore or a salvage has made the serving cluster since, and has shown what that loses."""
     for member in members:
-        for marker in (member.marker, member.restored_by):
-            is_restored = marker and marker.restore and marker.restore.cluster_id == member.cluster_id
-            if is_restored and data.cluster_id != member.cluster_id and (data.revision or 0) <= revision_of(member):
-                return True
+        is_replaced = has_restored_cluster(member) and data.cluster_id != member.cluster_id
+        if is_replaced and (data.revision or 0) <= revision_of(member):
+            return True
     return False
 
 

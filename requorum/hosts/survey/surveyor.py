@@ -49,7 +49,7 @@ from requorum.hosts.survey.drift import read_drift, read_last_start
 from requorum.hosts.survey.errors import Attempt, ConfigMovedError, IdleHostError, UndiscoveredError, as_remote_error
 from requorum.hosts.survey.histories import find_unrelated, read_histories
 from requorum.hosts.survey.leaderless import observe, probe_members, should_have_leader
-from requorum.hosts.survey.nearby import read_leftover_data, read_nearby_data
+from requorum.hosts.survey.nearby import has_data_to_compare, read_leftover_data, read_nearby_data
 from requorum.hosts.survey.parsing import parse_host
 from requorum.hosts.survey.readers import PendingRead, Readers, or_unreachable
 from requorum.hosts.survey.responder import with_own_response
@@ -188,7 +188,7 @@ class Surveyor:
 
     def _with_nearby_data(self, reached: Mapping[str, HostFacts]) -> dict[str, HostFacts]:
         hosts = list(reached.values())
-        names = [name for name, facts in reached.items() if facts.machine.nearby_data or facts.machine.volume_data]
+        names = [name for name, facts in reached.items() if has_data_to_compare(facts)]
         return self._readers.each(names, "data", lambda name: read_nearby_data(self.remotes, reached[name], hosts))
 
     def _with_leftover_data(

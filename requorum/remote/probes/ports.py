@@ -1,11 +1,12 @@
 """Find what listens on a host's TCP ports, and whether the members on hosts that are unreachable over SSH still listen."""
 
 import re
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 from typing import NamedTuple
 from urllib.parse import urlsplit
 
 from requorum.common.shell import call, sh, shell_script
+from requorum.remote import Remote, harmless
 from requorum.remote.probes.names import NAMES
 
 SECONDS = 2
@@ -27,6 +28,13 @@ def command(urls: Iterable[str], seconds: float = SECONDS) -> str:
 def parse(output: str) -> tuple[str, ...]:
     """Return the URLs that accepted a connection."""
     return tuple(sorted(output.split()))
+
+
+def probe(remote: Remote, urls: Collection[str]) -> tuple[str, ...]:
+    """Return the URLs that accept a connection from a host. Raises RemoteError."""
+    if not urls:
+        return ()
+    return parse(remote.run(harmless(command(urls)), seconds=30).stdout)
 
 
 def ports_command(process: str = "/proc") -> str:

@@ -1,19 +1,28 @@
 """Read the etcd data that a claim has outside the member's data directory."""
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
+from contextlib import suppress
+from dataclasses import replace
 from posixpath import basename, dirname
 
 from requorum.common.problems import Problem
+from requorum.common.threads import read_each
 from requorum.common.wording import lines
+from requorum.etcd.storage.backend import read_db
+from requorum.etcd.storage.errors import DataError
+from requorum.remote import RemoteError
+from requorum.remote.probes.database import read_database
+from requorum.run.other_data import mark_unwanted_command
 from requorum.statefulset.access.kubectl import Kubectl
 from requorum.statefulset.access.manifests import WHOLE_CLAIMS, describe_path
-from requorum.statefulset.access.pod_files import search_claim
+from requorum.statefulset.access.pod_files import MemberContainer, search_claim
 from requorum.statefulset.access.shell import PodShell
 from requorum.statefulset.access.transfer import fetch_directories
 from requorum.statefulset.data.copies import Copies, Directories
-from requorum.statefulset.facts.survey import Survey
+from requorum.statefulset.facts.survey import Replica, Survey
 from requorum.statefulset.facts.volume import Listing, NearbyData
 from requorum.statefulset.rules.causes import advise_plan
+from requorum.statefulset.rules.misplaced import describe_rival, outweighs
 
 
 def read_nearby_data(
@@ -31,24 +40,36 @@ def read_nearby_data(
         content = copies.inspect(label)
         if content.has_writes:
             place = _describe_place(parts)
-            nearby.append(NearbyData(place, label, content.highest_revision, content.wal_end, content.last_keyless))
+            revision = content.highest_revision
+            nearby.append(NearbyData(place, label, revision, content.wal_end, content.last_keyless, content.members))
     return tuple(nearby)
 
 
-def check_empty_members(kubectl: Kubectl, survey: Survey) -> Iterator[Problem]:
-    """Yield the members of an empty cluster whose claims have other data. A check has no pod to read that data with."""
-    if any(replica.revision > 1 for replica in survey.serving):
-        return
-    for replica in survey.serving:
-        if replica.pod is None or not replica.claims or not replica.settings.data_dir.startswith("/"):
-            continue
-        directories = Directories.of(survey.workload, replica.name, "none")
-        own = (f"{directories.data}/member/snap", directories.wal or f"{directories.data}/member/wal")
-        output = search_claim(kubectl, replica.pod, *own, dirname(directories.own), dirname(directories.own_wal))
-        for parts in _pair_directories(output):
-            summary = f"It serves an empty store, but there is etcd data in {_describe_place(parts)}."
-            remedy = lines(advise_plan(), "If the cluster is meant to be empty, write any key to it instead.")
-            yield Problem("data-left-behind", replica.name, summary, remedy)
+def check_serving_members(kubectl: Kubectl, survey: Survey) -> list[Problem]:
+    """Return the members whose claims have data with more writes. A check has no pod of its own, so this takes a shell."""
+    names = [replica.name for replica in survey.serving]
+    by_member = read_each(names, lambda name: _check_claim(kubectl, survey, survey.replicas[name]))
+    return [problem for name in names for problem in by_member[name]]
+
+
+def _check_claim(kubectl: Kubectl, survey: Survey, replica: Replica) -> list[Problem]:
+    if replica.pod is None or not replica.claims or not replica.settings.data_dir.startswith("/"):
+        return []
+    directories = Directories.of(survey.workload, replica.name, "none")
+    own = (f"{directories.data}/member/snap", directories.wal or f"{directories.data}/member/wal")
+    output = search_claim(kubectl, replica.pod, *own, dirname(directories.own), dirname(directories.own_wal))
+    problems = []
+    for parts in _pair_directories(output):
+        data = NearbyData(_describe_place(parts), "", 0)
+        if "snap" in parts:
+            with suppress(DataError, RemoteError):  # Its revision then stays unknown.
+                db = read_database(MemberContainer(kubectl, replica.pod), parts["snap"], read_db())
+                data = replace(data, highest_revision=db.revision, members=db.members)
+        if outweighs(data, replica, survey):
+            mark = mark_unwanted_command(sorted(set(map(dirname, parts.values()))))
+            remedy = lines(advise_plan(), f"Only if you want the present data, run `{mark}` in the pod.")
+            problems.append(Problem("data-left-behind", replica.name, describe_rival(data, replica), remedy))
+    return problems
 
 
 def _pair_directories(output: Sequence[str]) -> list[dict[str, str]]:

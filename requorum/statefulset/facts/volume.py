@@ -70,6 +70,7 @@ class NearbyData:
     """See `Volume.wal_end`."""
     last_keyless: Keyless | None = None
     """See `Volume.last_keyless`."""
+    members: tuple[DbMember, ...] = ()
 
     @property
     def reach(self) -> Contents:

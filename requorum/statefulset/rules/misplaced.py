@@ -11,6 +11,8 @@ from requorum.common.decisions import Decisions
 from requorum.common.problems import Evidence, Problem
 from requorum.common.wording import lines
 from requorum.etcd.survival.records import Contents
+from requorum.run.other_data import Store, has_more_writes
+from requorum.statefulset.facts.lineage import Lineage
 from requorum.statefulset.facts.survey import Replica, Survey
 from requorum.statefulset.facts.volume import NearbyData, Volume
 from requorum.statefulset.rules.traps import check_storage
@@ -23,7 +25,8 @@ _GIVE_UP = (
     "To continue without this data, give `--accept-loss` with `--survivor POD` or `--restore SNAPSHOT`. "
     "Writes that only it has are then lost."
 )
-_KEEP_EMPTY = "If the cluster is meant to be empty, it needs no recovery."
+_BACK_UP_FIRST = "Going back to it loses the writes of the present cluster, so take a backup first."
+_KEEP_PRESENT = "If you want the present data instead, the cluster needs no recovery."
 
 
 def find_misplaced_data(
@@ -52,30 +55,56 @@ def check_misplaced_data(
 
 
 def check_left_behind(survey: Survey, inspector: Inspector) -> Iterator[Problem]:
-    """Yield the members of a healthy but empty cluster that have data in another directory."""
-    # Clients have written to this cluster, so it may be the wanted one. `describe_left_behind` warns instead.
-    if any(replica.revision > 1 for replica in survey.serving):
-        return
-    volumes = inspector.volumes([replica for replica in survey.serving if replica.claims])
-    for name, data in find_misplaced_data(survey, volumes, inspector):
-        summary = f"It serves an empty store, but there is etcd data in {data.describe()}."
-        yield Problem("data-left-behind", name, summary, lines(_advise_return(survey, name), _KEEP_EMPTY))
+    """Yield the members of a healthy cluster that have data with more writes in another directory."""
+    for name, data in _find_left_behind(survey, inspector):
+        replica = survey.replicas[name]
+        if outweighs(data, replica, survey):
+            remedy = lines(_BACK_UP_FIRST if replica.revision > 1 else "", _advise_return(survey, name), _KEEP_PRESENT)
+            yield Problem("data-left-behind", name, describe_rival(data, replica), remedy)
 
 
 def describe_left_behind(survey: Survey, inspector: Inspector) -> Iterator[str]:
-    """Yield warnings about such data beside a healthy cluster that clients have written to. It may be unwanted."""
-    if all(replica.revision <= 1 for replica in survey.serving):  # `check_left_behind` judges an empty cluster.
-        return
+    """Yield warnings about the data that `check_left_behind` has let pass."""
+    for name, data in _find_left_behind(survey, inspector):
+        yield lines(
+            f"{name}: There is etcd data in {data.describe()}, which may have writes that the cluster lacks.",
+            _BACK_UP_FIRST,
+            _advise_return(survey, name),
+        )
+
+
+def outweighs(data: NearbyData, replica: Replica, survey: Survey) -> bool:
+    """Return whether the operator has to choose between a serving member's data and other data on its claim."""
+    listed = survey.members
+    if replica.revision > 1:
+        own = [member for member in data.members if replica.is_listed_as(member)]
+        if data.members and not own:
+            return False  # It is the data of another application's etcd.
+        listed_ids = {member.id for member in listed.members}
+        if own and own[0].id not in listed_ids and any(member.id in listed_ids for member in data.members):
+            return False  # This very cluster has replaced that member since, so its data was given up.
+        if Lineage.of(survey.workload).cluster_id == f"{listed.cluster_id:x}":
+            return False  # Requorum's rebuild has shown what it loses, and the operator has confirmed that.
+    raft_index = replica.status.raft_index if replica.status else 0
+    return has_more_writes(data.highest_revision, Store(replica.revision, len(listed.members), raft_index))
+
+
+def describe_rival(data: NearbyData, replica: Replica) -> str:
+    store = f"revision {replica.revision}" if replica.revision > 1 else "an empty store"
+    return f"It serves {store}, but there is etcd data in {data.describe()}."
+
+
+def _find_left_behind(survey: Survey, inspector: Inspector) -> Sequence[tuple[str, NearbyData]]:
+    """Return the data beside a healthy cluster that may have writes which it lacks, each with its pod."""
+    if all(replica.revision <= 1 for replica in survey.serving):
+        volumes = inspector.volumes([replica for replica in survey.serving if replica.claims])
+        return find_misplaced_data(survey, volumes, inspector)
     if any(check_storage(survey, survey.serving)):  # No second pod could search these volumes.
-        return
+        return ()
+    left_behind = []
     for name, nearby in inspector.nearby(survey.serving).items():
-        for data in nearby:
-            if not _is_old_copy(data, survey, {}, inspector):
-                yield lines(
-                    f"{name}: There is etcd data in {data.describe()}, which may have writes that the cluster lacks.",
-                    "Going back to it loses the writes of the present cluster, so take a backup first.",
-                    _advise_return(survey, name),
-                )
+        left_behind += [(name, data) for data in nearby if not _is_old_copy(data, survey, {}, inspector)]
+    return left_behind
 
 
 def _advise_return(survey: Survey, name: str) -> str:

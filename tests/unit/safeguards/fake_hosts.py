@@ -270,6 +270,8 @@ class FakeRemote:
             return self._cluster.time_commit(self.name)
         if heading == "#: read the leases":
             return "lease 0000000000000007 granted with TTL(60s), remaining(1s)\n"
+        if heading == "#: search the volumes for etcd's data":
+            return ""  # It is asked only if the data is in the container, and the volumes are then empty.
         if heading == "#: find etcdctl":
             return "/usr/bin/etcdctl\n"
         if heading == "#: observe whether etcd makes progress" and self._member.looks_hung:

@@ -104,6 +104,11 @@ CONTROLS = (
         Situation((serving(renamed=BEHIND), serving(), serving())),
         check_passes,
     ),
+    Hazard(
+        "a smaller history beside healthy data passes the check",
+        Situation((serving(renamed=OTHER_HISTORY), serving(), serving())),
+        check_passes,
+    ),
     Hazard("two members are emptied", Situation(LOST_QUORUM), rebuilds_with(CURRENT)),
     Hazard("two machines are off", Situation((leaderless(), UNREACHABLE, UNREACHABLE)), rebuilds_with(CURRENT)),
     Hazard(
@@ -428,6 +433,16 @@ FALSE_ALL_CLEAR = (
     Hazard(
         "a recovery finds an empty cluster beside its renamed data",
         Situation((serving(UNWRITTEN, renamed=CURRENT),) * 3),
+        refuses(r"member\.bak"),
+    ),
+    Hazard(
+        "a new cluster has taken a few writes beside its renamed data",
+        Situation((serving(OTHER_HISTORY, renamed=CURRENT),) * 3),
+        check_fails(r"member\.bak"),
+    ),
+    Hazard(
+        "a recovery finds a few writes beside renamed data that has more",
+        Situation((serving(OTHER_HISTORY, renamed=CURRENT),) * 3),
         refuses(r"member\.bak"),
     ),
     Hazard(

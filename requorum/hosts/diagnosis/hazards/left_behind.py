@@ -1,37 +1,99 @@
-"""Data that a serving member has left behind, because it started on another, empty directory.
+"""Data that a member has left behind, because it started on another directory, which was empty or restored.
 
 Invariant: the advice deletes nothing and leaves the old data where it is. A recovery judges the data before etcd starts.
 """
 
 from collections.abc import Callable, Iterable, Sequence
+from dataclasses import replace
 
 from requorum.common import invocation
+from requorum.common.parsing.urls import THIS_MACHINE, host_of
 from requorum.common.problems import Problem
 from requorum.common.shell import sh
 from requorum.common.wording import command, lines
-from requorum.hosts.diagnosis.assessment.origins import revision_of
+from requorum.hosts.diagnosis.assessment.origins import is_empty_control_plane, revision_of
 from requorum.hosts.diagnosis.hazards.misplaced_data import (
     OTHER_VOLUME,
     describe_extra_writes,
     is_empty_host,
     is_own_copy,
+    outweighs,
 )
 from requorum.hosts.diagnosis.wording import names_of
 from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.facts.machine.nearby_data import NearbyData
 from requorum.hosts.facts.machine.system import COPY_PREFIX
+from requorum.inventory import Inventory
+from requorum.run.other_data import ask_about_other_members, mark_unwanted_command
+
+
+def find_other_members(hosts: Iterable[HostFacts], inventory: Inventory) -> list[Problem]:
+    """Return the hosts whose other data names members that are running, and that were not surveyed."""
+    problems = []
+    for facts in hosts:
+        address = inventory.host(facts.name).address
+        for others in facts.other_members:
+            if others.listening:
+                problems.append(ask_about_other_members(facts.name, address, others, revision_of(facts)))
+    return problems
+
+
+def find_outweighing_data(hosts: Sequence[HostFacts]) -> list[Problem]:
+    """Return the members whose hosts have other data with more writes than the newest member."""
+    intact = [facts for facts in hosts if facts.api.is_healthy or (facts.data and not facts.data.is_damaged)]
+    intact = [facts for facts in intact if not is_empty_host(facts)]
+    if not intact:
+        return []  # No data would be adopted. The rules for damaged and misplaced data report the copies.
+    newest = max(intact, key=revision_of)
+    narrowed = []
+    for facts in hosts:
+        copies = [copy for copy in facts.left_behind if facts in intact and _is_rival(copy, facts, newest)]
+        narrowed.append(replace(facts, left_behind=tuple(copies)))
+    return find_data_left_behind(narrowed)
+
+
+def _is_rival(copy: NearbyData, facts: HostFacts, newest: HostFacts) -> bool:
+    """Return whether the operator has to decide about a copy on a member's host."""
+    if not outweighs(copy, newest):
+        return False
+    if revision_of(newest) <= 1:
+        return True  # An empty store is no loss, so even data of doubtful origin is worth the question.
+    listed = {member.id for member in newest.known_members}
+    if copy.data.cluster_id == newest.cluster_id and copy.data.node_id not in listed:
+        return False  # This very cluster has replaced the copy's member since, so its data was given up.
+    return not _is_other_applications(copy, facts)
+
+
+def _is_other_applications(copy: NearbyData, facts: HostFacts) -> bool:
+    """Return whether a volume's member has other settings. Every etcd without peer settings has the same peer URL."""
+    if copy.folder not in facts.machine.volume_data or not set(map(host_of, facts.conf.peer_urls)) <= set(THIS_MACHINE):
+        return False
+    for member in copy.data.members:
+        if member.name not in ("", facts.conf.name):
+            return True
+        if member.client_urls and set(member.client_urls).isdisjoint(facts.conf.client_urls):
+            return True
+    return False
 
 
 def find_data_left_behind(hosts: Sequence[HostFacts]) -> list[Problem]:
-    """Return the members of an empty cluster whose hosts still have their earlier data."""
+    """Return the members whose hosts still have their earlier data, with the ways to return to it and to give it up."""
     # A host without data has no member in this cluster. `misplaced_data` reports its copies.
     affected = [facts for facts in hosts if facts.left_behind and not is_empty_host(facts)]
     if not affected:
         return []
     remedy = _advise_return(hosts, affected)
-    # A write ends this refusal only if the store is empty. One in which Kubernetes has created its objects stays refused.
-    if all(revision_of(facts) <= 1 for facts in affected):
-        remedy = lines(remedy, "If the cluster is meant to be empty, write any key to it instead.")
+    if any(revision_of(facts) > 1 for facts in affected):
+        remedy = lines(
+            "Only one of the two can be kept. Returning loses the writes that only the present data has.", remedy
+        )
+    # A store in which Kubernetes has only created its own objects stays refused, whatever becomes of the other data.
+    if not any(map(is_empty_control_plane, affected)):
+        remedy = lines(
+            remedy,
+            "Only if you want the present data instead, mark the other data as unwanted, and rerun. Its files are kept.",
+            *_list_commands(affected, _mark_command),
+        )
     return [Problem("data-left-behind", facts.name, _describe(facts), remedy) for facts in affected]
 
 
@@ -49,9 +111,16 @@ def _describe(facts: HostFacts) -> str:
     store = f"revision {revision}" if revision > 1 else "an empty store"
     copies = " ".join(map(describe_extra_writes, facts.left_behind))
     summary = f"etcd has {store} in {facts.conf.data_dir}, but there is more data on the host. {copies}"
+    for others in facts.other_members:
+        summary += f" {others.describe()} To return to it, the inventory must have their hosts."
     if _has_other_volume(facts):
         summary += f" {OTHER_VOLUME}"
     return summary
+
+
+def _mark_command(facts: HostFacts) -> str:
+    # It is commented out, so that pasting the commands above it does not make both choices.
+    return f"# {mark_unwanted_command([copy.folder for copy in facts.left_behind])}"
 
 
 def _has_other_volume(facts: HostFacts) -> bool:

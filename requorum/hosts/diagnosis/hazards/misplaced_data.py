@@ -25,7 +25,9 @@ from requorum.hosts.facts.machine.nearby_data import SECONDS, NearbyData
 from requorum.hosts.facts.machine.system import COPY_PREFIX
 from requorum.hosts.facts.without_member import HostWithoutMember
 from requorum.inventory import Inventory
+from requorum.run.other_data import Store, has_more_writes
 from requorum.run.unknown import UnreachableHost
+lazy from requorum.hosts.diagnosis.assessment.origins import is_restored, revision_of
 
 OTHER_VOLUME = (
     "A container gets a new volume if its project or volume is renamed, or if its volume has no name. "
@@ -92,6 +94,31 @@ def is_own_copy(facts: HostFacts, data: DataDir) -> bool:
             return bool(set(member.peer_urls) & set(facts.conf.peer_urls))
     # Damaged data may no longer show whose it is. Intact data that does not list its own member cannot start.
     return data.is_damaged
+
+
+def has_restored_cluster(facts: HostFacts) -> bool:
+    """Return whether Requorum has made this member's cluster, by a restore or a salvage."""
+    for marker in (facts.marker, facts.restored_by):
+        if marker and marker.restore and marker.restore.cluster_id == facts.cluster_id:
+            return True
+    return False
+
+
+def outweighs(copy: NearbyData, member: HostFacts) -> bool:
+    """Return whether the operator has to choose between a copy with extra writes and the data of a member."""
+    if copy.extra is None:
+        return False
+    if has_restored_cluster(member):
+        return False  # The restore has shown what it loses, and the operator has confirmed that.
+    status = member.api.status
+    store = Store(
+        revision_of(member), len(member.known_members), status.raft_index if status else 0, is_restored(member)
+    )
+    revision = copy.data.revision
+    if revision is None:  # Only its WAL shows how far it goes.
+        common = 1 if copy.extra.has_diverged else store.revision
+        revision = common + copy.extra.count
+    return has_more_writes(revision + (copy.data.unapplied_writes or 0), store)
 
 
 def describe_extra_writes(copy: NearbyData, *, with_keys: bool = False) -> str:
@@ -239,9 +266,9 @@ def find_data_ahead_of_quorum(hosts: Iterable[HostFacts], inventory: Inventory, 
     for facts in hosts:
         if not facts.left_behind or inventory.consent.gives_up_unreadable(facts.name):
             continue
-        # Data with another cluster ID is what a deliberate restore leaves. Next to an empty cluster, it may be the original.
+        # Data with another cluster ID is what a deliberate restore leaves. If it has more writes, it may be the original.
         is_related = any(copy.data.cluster_id in (None, serving.cluster_id) for copy in facts.left_behind)
-        if is_related or not is_written:
+        if is_related or any(outweighs(copy, serving) for copy in facts.left_behind):
             ahead.append(replace(facts, nearby_data=facts.left_behind))
 
     proposal = None

@@ -34,9 +34,8 @@ def describe_quorum(quorum: Quorum) -> tuple[str, ...]:
         proof.append(describe_unstarted(unstarted.member))
     if quorum.hosts.disagreement:
         proof += quorum.hosts.disagreement.evidence
-    if quorum.is_written:  # In an empty cluster, `rules.data_left_behind` reports such data.
-        proof += describe_data_left_behind(healthy)
-    else:
+    proof += describe_data_left_behind(healthy)
+    if not quorum.is_written:
         proof.append("Nothing was ever written to this cluster through the v3 API. Its members may have been emptied.")
     return tuple(proof)
 

@@ -26,7 +26,7 @@ from requorum.hosts.diagnosis.assessment.capabilities import REPLACE
 from requorum.hosts.diagnosis.assessment.excess import ask_about_excess
 from requorum.hosts.diagnosis.assessment.histories import has_history
 from requorum.hosts.diagnosis.assessment.hosts import DataStatus, find_request
-from requorum.hosts.diagnosis.assessment.origins import is_empty_control_plane
+from requorum.hosts.diagnosis.assessment.origins import is_empty_control_plane, revision_of
 from requorum.hosts.diagnosis.assessment.survivor import ask_for_salvage
 from requorum.hosts.diagnosis.ending import causes_of, describe_ending, hints_of, remedy_for
 from requorum.hosts.diagnosis.hazards import blockers, deleted_data, left_behind, misplaced_data, other_recoveries
@@ -225,6 +225,21 @@ def empty_control_plane(hosts: Hosts) -> list[Problem]:
     return [*nearby, *problems, *connection_problems(hosts.survey)]
 
 
+def other_members_running(hosts: Hosts) -> list[Problem]:
+    """Refuse to adopt a cluster while other data on its hosts names members that run, and were not surveyed."""
+    return left_behind.find_other_members(hosts.current, hosts.inventory)
+
+
+def data_left_behind(hosts: Hosts) -> list[Problem]:
+    """Refuse to adopt the members' data while their hosts have data with more writes in other directories."""
+    if any(facts.marker for facts in hosts.reached):
+        return []  # A recovery has already chosen the data to keep, and must be able to finish.
+    is_written = any(revision_of(facts) > 1 for facts in hosts.current)
+    if is_written and hosts.inventory.consent.allows(LossKind.MISPLACED_DATA):
+        return []  # The operator has chosen. No flag prefers an empty store, because it may have been meant otherwise.
+    return left_behind.find_outweighing_data(hosts.current)
+
+
 def fenced_by_unknown_recovery(hosts: Hosts) -> list[Problem]:
     """Refuse if a recovery has fenced members, and the cluster that it made may run on a host that was not read."""
     fenced = fenced_without_marker(hosts.current)
@@ -285,15 +300,6 @@ def other_recovery_outside_quorum(quorum: Quorum) -> list[Problem]:
     """Refuse if an unfinished recovery may have forced a host outside the running cluster."""
     hosts = quorum.hosts
     return other_recoveries.other_recovery(hosts.inventory, hosts.survey, hosts.kept, quorum.member_hosts)
-
-
-def data_left_behind(quorum: Quorum) -> list[Problem]:
-    """Refuse to call an empty cluster healthy while its hosts have their earlier data in other directories."""
-    if quorum.is_written:
-        return []  # A deliberate restore leaves such data too, so the proof only warns of it.
-    if quorum.has_marker:
-        return []  # A recovery has already chosen the data to keep, and must be able to finish.
-    return left_behind.find_data_left_behind(quorum.hosts.healthy)
 
 
 def data_ahead_of_quorum(quorum: Quorum) -> list[Problem]:
@@ -733,9 +739,11 @@ BEFORE_ASSESSMENT: Sequence[Rule[Surveyed]] = (
 
 EVERY_CLUSTER: Sequence[Rule[Hosts]] = (
     damaged_member_ahead,  # before any rule whose remedy declares that host lost
+    other_members_running,  # before any rule whose remedy ignores those members
     empty_control_plane,
     fenced_by_unknown_recovery,
     earlier_survivor_lost,
+    data_left_behind,
 )
 """Applied to the kept history, as all later rules are. The first objection makes the verdict UNPROVEN."""
 
@@ -746,7 +754,6 @@ WITH_QUORUM: Sequence[Rule[Quorum]] = (
     named_survivor_not_a_member,
     other_recovery_outside_quorum,
     members_differ,
-    data_left_behind,
     data_ahead_of_quorum,
     lost_host_ahead_of_quorum,
 )

@@ -6,16 +6,17 @@ from typing import Final
 from requorum.common.parsing.backup_names import BACKUP_STEM
 from requorum.common.shell import assign, shell_script
 from requorum.etcd.storage.data_dir import DataDir
+from requorum.run.other_data import UNWANTED
 
 _LEVELS: Final = 4
 """The search depth. It is enough to find `default.etcd/member/snap/db` below the data directory."""
 SECONDS: Final = 10
 """The time limit of the search. The data directory comes first, because its surroundings may be large and slow."""
 
-_SEARCH = assign(nearby_seconds=SECONDS, nearby_levels=_LEVELS, backup_stem=BACKUP_STEM)
+_SEARCH = assign(nearby_seconds=SECONDS, nearby_levels=_LEVELS, backup_stem=BACKUP_STEM, unwanted_mark=UNWANTED)
 NEARBY = shell_script("hosts/facts/machine/nearby_data.sh") + _SEARCH
 """Defines the shell functions `led_away DATA WAL` (for data without a WAL), `mounted_within DATA WAL`, `near_by DATA WAL
-BACKUP`. The last one needs `is_own_etcd` and `is_open_in_etcd`.
+BACKUP`, `unused_data_in DIRECTORY...` and `is_unwanted MEMBER`. The script says what they need.
 """
 
 

@@ -1,9 +1,14 @@
 # shellcheck shell=bash
 # Find a member's data when it is not in the configured place. In a list, // follows each path.
 #
-# `near_by` needs `is_own_etcd` and `is_open_in_etcd`.
+# `near_by` and `unused_data_in` need `is_open_in_etcd`. `near_by` also needs `is_own_etcd`.
 
-: "${nearby_seconds=}" "${nearby_levels=}" "${backup_stem=}"
+: "${nearby_seconds=}" "${nearby_levels=}" "${backup_stem=}" "${unwanted_mark=}"
+
+# Succeed if the operator has decided against a `member` directory, and no etcd has used it since.
+is_unwanted() {
+    [[ $1/$unwanted_mark -nt $1/snap/db ]]
+}
 
 # Print the first dangling link on the way to the data or the WAL, as "LINK -> TARGET".
 # Call it only if no WAL segment was found.
@@ -71,16 +76,35 @@ near_by() {
         [[ //$listed == *"//$member//"* ]] && continue
         # Data that another application's etcd has open is not this member's.
         is_open_in_etcd "$member/snap/db" is_own_etcd && continue
+        # If the member has lost its own data, unwanted data may be all that is left.
+        [[ -s $data/member/snap/db ]] && is_unwanted "$member" && continue
         listed+=$member//
     done < <(search_nearby_files "$data" "$backup" | sort)
     printf %s "$listed$timeout_note"
+}
+
+# List the `member` directories that no etcd uses, directly in these directories or one level below.
+# Unlike `near_by`, this is quick enough for every survey.
+unused_data_in() {
+    local database member
+    # shellcheck disable=SC2016  # The inner bash expands these. A directory may be a mount that hangs.
+    timeout -k 1 2 bash -c 'for root; do
+        printf "%s\n" "$root"/{,*/}member*/snap/db
+    done' list "$@" | sort -u | while IFS= read -r database; do
+        member=${database%/snap/db}
+        [[ -s $database && $member != */"$backup_stem"* && $member != */openshift-backup-restore-* ]] || continue
+        if ! is_unwanted "$member" && ! is_open_in_etcd "$database"; then
+            printf '%s//' "$member"
+        fi
+    done
 }
 
 # Print the databases and WAL segments, and then `cut` if the time ran out.
 # Skip data that was moved aside, backups, and the stores of container engines.
 search_nearby_files() {
     local data=$1 backup=$2 parent=${1%/*}
-    timeout "$nearby_seconds" find -H "$data" /var/lib/etcd "${parent:-/}" \
+    # The last pattern finds /var/lib/etcd.old for /var/lib/etcd/default.
+    timeout "$nearby_seconds" find -H "$data" /var/lib/etcd "${parent:-/}" "${parent:-$data}"[._-]* \
         -xdev -mindepth 1 -maxdepth "$nearby_levels" \
         \( -name "$backup_stem*" -o -path "$backup" \
         -o -name docker -o -name containers -o -name kubelet \) -prune \

@@ -168,6 +168,8 @@ class Machine:
     """If the WAL has at most one segment: nearby directories that contain etcd data."""
     volume_data: tuple[str, ...] = ()
     """Likewise for a container: the etcd data in other volumes that no running etcd uses. It may be another cluster's."""
+    sibling_data: tuple[str, ...] = ()
+    """If the WAL is longer: the unused data in the likeliest places. It may include the member's own, if that is stopped."""
     neighbour_data: tuple[str, ...] = ()
     """The data directories of the other etcd members that a unit or a container defines here, running or not."""
     nearby_search_timed_out: bool = False
@@ -342,6 +344,7 @@ def parse(output: str, known: Machine | None = None, *, now: float = 0.0) -> Mac
             uses_host_binary=values.get("etcd_from") == "host",
             dangling_link=values.get("led_away", ""),
             nearby_data=_split(values.get("near_by", ""), "//"),
+            sibling_data=_split(values.get("sibling_data", ""), "//"),
             volume_data=_split(values.get("volume_data", ""), "//"),
             neighbour_data=known.neighbour_data if known else (),
             nearby_search_timed_out=values.get("near_cut") == "yes",

@@ -224,6 +224,8 @@ print_data_elsewhere() {
         if [ "$segment_count" -le 1 ]; then
             may_be_new=yes
             nearby=$(near_by "$data" "$wal" "$backup")
+        else
+            echo "sibling_data=$(unused_data_in "$data" "${data%/*}" /var/lib/etcd)"
         fi
     fi
     echo "led_away=$dangling_link"

@@ -18,6 +18,7 @@ is_open_in_etcd() {
 }
 
 # Print the `member` directories that no etcd uses, each followed by //. $1 is the member's own data directory.
+# It needs `is_unwanted`.
 unused_volume_data() {
     local data=$1 member inside=
     local roots=(/var/lib/docker/volumes /var/lib/containers/storage/volumes)
@@ -35,6 +36,7 @@ unused_volume_data() {
         member=${database%/snap/db}
         # A recovery has staged this copy.
         [[ $member != */openshift-backup-restore-*/member ]] || continue
+        [[ -s $data/member/snap/db ]] && is_unwanted "$member" && continue
         if [[ -s $database && ! $member -ef $data/member ]] && ! is_open_in_etcd "$database"; then
             printf '%s//' "$member"
         fi

@@ -26,7 +26,7 @@ from requorum.etcd.config.model import (
 )
 from requorum.hosts.launchers.containers.docker import ENGINE, Signs, is_member_command
 from requorum.hosts.launchers.facts import config_files, container_engine
-from requorum.hosts.launchers.facts.container_data import Unmounted, data_in_container
+from requorum.hosts.launchers.facts.container_data import DataInContainerError, Unmounted, data_in_container
 from requorum.hosts.launchers.facts.discovery_errors import DiscoveryError, UnreadFileError, unreadable_file
 from requorum.remote.probes.files import Files
 
@@ -279,7 +279,8 @@ def _require_lasting_data(host: str, source: ComposeSource, conf: EtcdConfig, cr
         elif now != later:
             raise DiscoveryError(_data_would_move(host, source, now, later))
     if unmounted:
-        raise DiscoveryError(data_in_container(host, source, created, unmounted))
+        problem = data_in_container(host, source, created, unmounted)
+        raise DataInContainerError(problem, unmounted[0], source.volumes)
 
 
 def _data_would_move(host: str, source: ComposeSource, now: str, later: str) -> Problem:

@@ -4,18 +4,21 @@ Invariant: the commands overwrite nothing, and re-create the container only once
 """
 
 import posixpath
-from collections.abc import Sequence
-from dataclasses import dataclass
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, replace
 from pathlib import PurePosixPath
 
 from requorum.common.problems import Problem
 from requorum.common.shell import quote, sh
+from requorum.common.wording import command, lines
 from requorum.etcd.config.compose.project import Created
 from requorum.etcd.config.compose.source import ComposeSource
 from requorum.etcd.config.model import EtcdConfig, host_path
 from requorum.hosts.launchers.containers.docker import Container
 from requorum.hosts.launchers.containers.manifest import Manifest
 from requorum.hosts.launchers.containers.mounts import Volumes
+from requorum.hosts.launchers.facts.discovery_errors import DiscoveryError
+from requorum.run.other_data import mark_unwanted_command
 
 
 @dataclass(frozen=True)
@@ -32,6 +35,15 @@ class Unmounted:
     def placeholder(self) -> str:
         """The word that stands for the host's directory in the commands."""
         return "DIRECTORY" if self.setting == "data-dir" else "WAL_PATH"
+
+
+class DataInContainerError(DiscoveryError):
+    """etcd has a directory only in its container. `volumes` are the host's directories that are mounted there."""
+
+    def __init__(self, problem: Problem, unmounted: Unmounted, volumes: Volumes) -> None:
+        super().__init__(problem)
+        self.unmounted = unmounted
+        self.volumes = volumes
 
 
 def find_unmounted(conf: EtcdConfig, volumes: Volumes, directory: str = "") -> list[Unmounted]:
@@ -53,6 +65,33 @@ def find_unmounted(conf: EtcdConfig, volumes: Volumes, directory: str = "") -> l
         if not (has_inner_volume or is_within_data):
             unmounted.append(Unmounted(setting, path, path))
     return unmounted
+
+
+def prefer_data_on_host(problem: Problem, revisions: Mapping[str, int], volumes: Volumes) -> Problem:
+    """Return the problem with other advice, because these `member` directories may be the data that etcd should use."""
+    places = " and ".join(f"{folder} (revision {revision})" for folder, revision in revisions.items())
+    summary = f"{problem.summary} There is also etcd data in {places}, so etcd may have started without its data."
+    ways = []
+    for folder in revisions:
+        directory = PurePosixPath(folder).parent
+        paths = []
+        for source, target in volumes:
+            if directory.is_relative_to(source):
+                paths.append(PurePosixPath(target, directory.relative_to(source)))
+        if not folder.endswith("/member"):
+            ways.append(f"For {folder}: rename it to `member`, and rerun.")
+        elif paths:
+            ways.append(f"For {folder}: set `data-dir` to {paths[0]}.")
+        else:
+            ways.append(f"For {folder}: check whose it is, and mount {directory} at etcd's `data-dir`.")
+    remedy = lines(
+        "Do not copy the container's data in its place. If you need the container's writes too, first save them outside it "
+        "with `etcdctl snapshot save`. Then let etcd use the data on the host, and re-create the container.",
+        *ways,
+        "Only if you want the container's data instead, mark the other data as unwanted, and rerun. Its files are kept.",
+        command(f"# {mark_unwanted_command(list(revisions))}"),
+    )
+    return replace(problem, summary=summary, remedy=remedy)
 
 
 def data_in_unit(host: str, unit: str, unmounted: Sequence[Unmounted]) -> Problem:

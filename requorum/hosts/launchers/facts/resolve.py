@@ -37,7 +37,7 @@ from requorum.hosts.launchers.containers.docker import DOCKER, Container
 from requorum.hosts.launchers.containers.pod_profile import KUBEADM
 from requorum.hosts.launchers.facts import compose_settings, container_engine
 from requorum.hosts.launchers.facts.config_files import paths_of
-from requorum.hosts.launchers.facts.container_data import data_in_unit, find_unmounted
+from requorum.hosts.launchers.facts.container_data import DataInContainerError, data_in_unit, find_unmounted
 from requorum.hosts.launchers.facts.discovery import USUAL_DATA, Candidate, Discovered
 from requorum.hosts.launchers.facts.discovery_errors import (
     DiscoveryError,
@@ -493,7 +493,7 @@ def require_data_on_host(host: str, unit: str, conf: EtcdConfig) -> None:
     if not (launch and launch.image) or any("--volumes-from" in text for text in conf.texts.values()):
         return
     if unmounted := find_unmounted(conf, launch.volumes):
-        raise DiscoveryError(data_in_unit(host, unit, unmounted))
+        raise DataInContainerError(data_in_unit(host, unit, unmounted), unmounted[0], launch.volumes)
 
 
 def _usual_file(host: str, discovered: Discovered, unit: str) -> Deployment:

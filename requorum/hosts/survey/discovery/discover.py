@@ -17,6 +17,7 @@ from requorum.hosts.launchers.facts import (
     foreign,
     read_only,
 )
+from requorum.hosts.launchers.facts.container_data import DataInContainerError
 from requorum.hosts.launchers.facts.discovery import Discovered
 from requorum.hosts.launchers.facts.discovery_errors import (
     DiscoveryError,
@@ -39,6 +40,7 @@ from requorum.hosts.launchers.facts.runtime import KUBELET
 from requorum.hosts.launchers.kinds.search import Clues
 from requorum.hosts.survey.discovery import launchers
 from requorum.hosts.survey.discovery.by_launcher import discover_launcher
+from requorum.hosts.survey.discovery.container_data import compare_with_host
 from requorum.hosts.survey.discovery.entry_scripts import check_entry, check_launch
 from requorum.hosts.survey.discovery.reading import judge_with_files, read_answer, refuse
 from requorum.inventory.model import EtcdHost, Launching
@@ -85,6 +87,9 @@ def discover(
     try:
         return _identify(name, remote, discovered, clues, observed)
     except DiscoveryError as error:
+        if isinstance(error, DataInContainerError):
+            error.problem = compare_with_host(remote, discovered, error)
+            error.host_remedy = error.problem.remedy
         error.traces = Traces(tuple(discovered.processes), (*discovered.data, *discovered.volume_data))
         raise
 

@@ -13,7 +13,7 @@ from requorum.common.problems import Problem
 from requorum.etcd.config.model import EtcdConfig
 from requorum.hosts.launchers.containers.docker import Container, is_member_command
 from requorum.hosts.launchers.facts import foreign
-from requorum.hosts.launchers.facts.container_data import data_in_plain_container
+from requorum.hosts.launchers.facts.container_data import DataInContainerError, Unmounted, data_in_plain_container
 from requorum.hosts.launchers.facts.discovery import MEMBER_NAME, Discovered
 from requorum.hosts.launchers.facts.discovery_errors import DiscoveryError, advise_commands
 from requorum.hosts.launchers.facts.launcher_questions import first_questions, unit_commands
@@ -158,8 +158,13 @@ def require_lasting_data(host: str, recognized: Recognized, conf: EtcdConfig) ->
     else:
         anonymous = []
     lasting = {target: target not in anonymous for _, target in created.mounts} | dict.fromkeys(created.tmpfs, False)
-    for path in filter(None, (conf.get("data-dir") or f"{conf.name}.etcd", conf.get("wal-dir"))):
+    paths = {"data-dir": conf.get("data-dir") or f"{conf.name}.etcd", "wal-dir": conf.get("wal-dir")}
+    for setting, path in paths.items():
+        if not path:
+            continue
         inside = PurePosixPath(conf.working_directory or "/", path)
         mount = max(filter(inside.is_relative_to, lasting), key=len, default="")
         if not lasting.get(mount):
-            raise DiscoveryError(data_in_plain_container(host, container, str(inside)))
+            problem = data_in_plain_container(host, container, str(inside))
+            volumes = tuple((source, target) for source, target in created.mounts if lasting.get(target))
+            raise DataInContainerError(problem, Unmounted(setting, str(inside), str(inside)), volumes)

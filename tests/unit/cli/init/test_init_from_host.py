@@ -19,6 +19,7 @@ from requorum.inventory import Inventory, Ssh, load
 from requorum.inventory.init_errors import InitError, MemberListError
 from requorum.remote import UnreachableError
 from requorum.remote.errors import UnresolvedError
+from requorum.run.other_data import OtherMembers
 from requorum.run.unknown import UnreachableHost
 from tests.unit import builders as b
 from tests.unit.cli.init.conftest import Init
@@ -168,6 +169,31 @@ def test_hosts_that_only_initial_cluster_names_are_asked(
     assert addresses(draft) == expected
     [said] = draft.notes
     assert f"{note}: m1 (10.0.0.11), m2 (10.0.0.12)." in said
+
+
+@pytest.mark.parametrize(
+    ("others", "expected"),
+    [
+        ([b.healthy(1), b.healthy(2)], PEERS),
+        ([b.stopped(1), None], PEERS),
+        ([b.healthy(n, b.members(1, 2)) for n in (1, 2)], PEERS[:1]),
+        ([None, None], PEERS[:1]),
+    ],
+    ids=["serving", "stopped", "another cluster", "unreachable"],
+)
+def test_hosts_that_only_unused_data_names_are_asked(
+    others: list[HostFacts | None], expected: list[str], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The database records a member that has joined later without its name."""
+    named = tuple(replace(member, name="") for member in b.data(0).members[1:])
+    source = replace(
+        b.healthy(0, b.members(0)), conf=b.conf(0, among=(0,)), other_members=(OtherMembers("/old", named),)
+    )
+    draft = draft_among(dict(zip(PEERS, [source, *others], strict=True)), monkeypatch)
+    assert [host.name for host in draft.etcd] == ["m0", "m1", "m2"][: len(expected)]
+    assert addresses(draft) == expected
+    assert "10.0.0.11, 10.0.0.12." in draft.notes[0]
+    assert draft.has_known_fault
 
 
 @pytest.mark.parametrize("listed_at", ["http://localhost:2380", ""])

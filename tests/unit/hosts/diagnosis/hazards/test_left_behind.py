@@ -4,24 +4,30 @@ import subprocess
 from dataclasses import replace
 from pathlib import Path
 
+import pytest
+
+from requorum.common.decisions import Decisions
 from requorum.etcd.storage.data_dir import DataDir
 from requorum.hosts.diagnosis.hazards.left_behind import find_data_left_behind
 from requorum.hosts.diagnosis.verdict.diagnose import diagnose
 from requorum.hosts.diagnosis.verdict.result import HostDiagnosis
+from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.facts.machine.nearby_data import ExtraWrites, NearbyData
 from requorum.run.verdict import Verdict
-from tests.unit.builders import conf, data, healthy, inventory, name, survey
+from tests.unit.builders import conf, data, emptied, healthy, inventory, member, members, name, stopped, survey
 
 
 def left(folder: str, copy: DataDir) -> NearbyData:
     return NearbyData(folder, copy, extra=ExtraWrites((copy.revision or 13) - 1))
 
 
+def at_revision(facts: HostFacts, revision: int, raft_index: int = 100) -> HostFacts:
+    status = replace(facts.api.status, revision=revision, raft_index=raft_index)
+    return replace(facts, api=replace(facts.api, status=status))
+
+
 def diagnose_with(*copies: NearbyData, revision: int = 1, data_dir: str = "/data/etcd") -> HostDiagnosis:
-    hosts = []
-    for n in range(3):
-        api = healthy(n).api
-        hosts.append(replace(healthy(n), api=replace(api, status=replace(api.status, revision=revision))))
+    hosts = [at_revision(healthy(n), revision) for n in range(3)]
     hosts[0] = replace(hosts[0], left_behind=copies, conf=conf(0, ETCD_DATA_DIR=data_dir))
     return diagnose(inventory(), survey(*hosts))
 
@@ -56,8 +62,50 @@ def test_a_wal_next_to_an_unreadable_database_is_copied_and_then_salvaged() -> N
     assert "salvages" in problem.remedy
 
 
-def test_a_cluster_that_was_written_to_gets_a_warning() -> None:
-    diagnosis = diagnose_with(left("/old", data(0)), revision=3)
+def test_a_few_writes_do_not_make_a_store_the_right_one() -> None:
+    [problem] = diagnose_with(left("/old", data(0)), revision=3).problems
+    assert (problem.code, problem.decisions) == ("data-left-behind", Decisions())
+    assert "  # touch /old/requorum-unwanted" in problem.remedy.splitlines()
+
+
+def test_a_stopped_member_is_not_started_beside_data_with_more_writes() -> None:
+    host = replace(stopped(0, data(0, members(0), revision=3)), left_behind=(left("/old", data(0, members(0))),))
+    assert [problem.code for problem in diagnose(inventory(1), survey(host)).problems] == ["data-left-behind"]
+
+
+@pytest.mark.parametrize(("count", "verdict"), [(1, Verdict.UNPROVEN), (3, Verdict.HEALTHY)])
+def test_only_a_restore_of_several_members_counts_as_the_operators_decision(count: int, verdict: Verdict) -> None:
+    hosts = [at_revision(healthy(n, members(*range(count))), 40, raft_index=6) for n in range(count)]
+    hosts[0] = replace(hosts[0], left_behind=(left("/old", data(0)),))
+    assert diagnose(inventory(count), survey(*hosts)).verdict is verdict
+
+
+def test_the_data_of_a_member_that_the_cluster_has_replaced_is_no_reason_to_refuse() -> None:
+    assert diagnose_with(left("/old", data(7, members(7, 1, 2))), revision=3).verdict is Verdict.HEALTHY
+
+
+def test_emptied_hosts_do_not_join_a_lone_member_that_has_less_than_their_renamed_data() -> None:
+    lone = at_revision(healthy(0, members(0), cluster=9), 40, raft_index=6)
+    host = replace(emptied(1), left_behind=(left("/old", data(1)),))
+    assert [problem.code for problem in diagnose(inventory(2), survey(lone, host)).problems] == ["misplaced-data"]
+
+
+@pytest.mark.parametrize(("own_name", "verdict"), [("m0", Verdict.UNPROVEN), ("shop", Verdict.HEALTHY)])
+def test_a_volume_of_a_member_with_another_name_is_another_applications(own_name: str, verdict: Verdict) -> None:
+    url = "http://localhost:2380"
+    listed = (replace(member(0), peer_urls=(url,)),)
+    host = at_revision(healthy(0, listed), 3)
+    host = replace(
+        host,
+        conf=conf(0, among=(), ETCD_NAME=own_name, ETCD_INITIAL_ADVERTISE_PEER_URLS=url),
+        machine=replace(host.machine, volume_data=("/volumes/old",)),
+        left_behind=(left("/volumes/old", data(0, listed)),),
+    )
+    assert diagnose(inventory(1), survey(host)).verdict is verdict
+
+
+def test_a_cluster_that_has_overtaken_the_other_data_gets_a_warning() -> None:
+    diagnosis = diagnose_with(left("/old", data(0)), revision=60)
     assert (diagnosis.verdict, diagnosis.problems) == (Verdict.HEALTHY, ())
     assert any("/old (revision 50)" in line for line in diagnosis.proof)
 
