@@ -24,6 +24,7 @@ lazy from requorum.audit.progress_display import ProgressDisplay
 lazy from requorum.common.problems import Problem
 lazy from requorum.common.text import plural, visible
 lazy from requorum.etcd.bump import OLD_TOKENS, Bump, choose_amount, restore_flags
+lazy from requorum.etcd.restore import TOKEN_RULE, new_token_flag
 lazy from requorum.etcd.snapshot import RESCUE
 lazy from requorum.etcd.versions import release_of
 lazy from requorum.hosts.launchers.facts.offline import DISTRIBUTIONS_GUIDE
@@ -232,7 +233,8 @@ def _advise_restore(output: Path, made: Rebuilt, bump: int) -> str:
         "`--initial-advertise-peer-urls`:"
     )
     tool = "ETCDCTL_API=3 etcdctl" if () < release_of(made.database.etcd_version) < (3, 5) else "etcdutl"
-    arguments = [_word(output), "--data-dir", "restored.etcd", *restore_flags(bump)]
+    arguments = [_word(output), "--data-dir", "restored.etcd", new_token_flag(), *restore_flags(bump)]
+    steps.insert(-1, TOKEN_RULE)
     if made.database.auth_enabled:
         steps.insert(-1, OLD_TOKENS)
     return "\n".join([*steps, f"  {tool} snapshot restore {invocation.join(arguments)}"])

@@ -1,5 +1,6 @@
 """What the members of a restored cluster agree on, and the IDs that follow from it."""
 
+import secrets
 from collections.abc import Iterable
 from dataclasses import dataclass, field
 
@@ -7,6 +8,14 @@ from requorum.etcd.identity import initial_cluster_id, initial_member_id
 from requorum.etcd.snapshot import Replayed, Snapshot
 from requorum.etcd.storage.ancestry import is_bumped
 from requorum.etcd.versions import capabilities
+
+TOKEN_RULE = "Use the same token on every host, and another one for any later restore."
+"""etcd derives its IDs from the peer URLs and the token. If they repeat, a returning member can take the new cluster over."""
+
+
+def new_token_flag() -> str:
+    """Return the flag with a new token, for a printed command that may be typed on several hosts."""
+    return f"--initial-cluster-token=restored-{secrets.token_hex(4)}"
 
 
 @dataclass(frozen=True, slots=True)

@@ -21,7 +21,10 @@ REPLACE_MEMBER = (
     "Replace only the failed members, one at a time, with `etcdctl member remove` and `member add` "
     "(https://etcd.io/docs/latest/op-guide/runtime-configuration/)."
 )
-RESTORE_SNAPSHOT = "Use `etcdutl snapshot restore` (https://etcd.io/docs/latest/op-guide/recovery/)."
+RESTORE_SNAPSHOT = (
+    "Use `etcdutl snapshot restore` with a new `--initial-cluster-token` "
+    "(https://etcd.io/docs/latest/op-guide/recovery/)."
+)
 
 
 def salvage_command(*paths: str) -> str:

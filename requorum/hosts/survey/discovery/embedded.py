@@ -90,17 +90,18 @@ def _advise(host: Host, launcher: Launcher, conf: EtcdConfig) -> str:
     # The old data is moved only once the new data is complete.
     install = sh(
         t"cd {conf.data_dir} && mkdir restored && tar -xC restored && chown -R --reference=member restored/member && "
-        t"mv -T member member.old && mv restored/member . && rmdir restored"
+        t"mv -T --backup=numbered member member.old && mv restored/member . && rmdir restored"
     )
     return lines(
         "If it is only stopped, start it. If it serves, no restore is needed.",
         f"If the cluster has other members, follow {bundle.shown(GUIDE)} instead of the rest.",
-        "If it is the only member and cannot start, restore its own data. Run these commands here, with `etcd` and "
-        "`etcdutl` of its version in PATH, and stop if one fails:",
+        "If it is the only member and cannot start, restore its own data. Run these commands here, in an empty "
+        "directory and with `etcd` and `etcdutl` of its version in PATH, and stop if one fails:",
         command(as_root(host, launcher.stop)),
         command(f"(umask 077 && {as_root(host, pack)} > {_COPY})"),
         command(salvage_command(_COPY)),
-        command(shlex.join(restore)),
+        # The shell chooses the token, so that each use of these lines gives new IDs.
+        command(f'{shlex.join(restore)} --initial-cluster-token "$(cat /proc/sys/kernel/random/uuid)"'),
         command(f"tar -cC restored.etcd member | {as_root(host, install)}"),
         command(as_root(host, launcher.start)),
         "The old data stays in member.old.",

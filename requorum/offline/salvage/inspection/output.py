@@ -12,6 +12,7 @@ from requorum.common.parsing.utf8 import escape, printable
 from requorum.common.request import identity_arguments
 from requorum.common.text import align, plural, size
 from requorum.etcd.bump import OLD_TOKENS, choose_amount, restore_flags
+from requorum.etcd.restore import TOKEN_RULE, new_token_flag
 from requorum.etcd.storage.backend import read_record, revision_of, serve_image
 from requorum.etcd.storage.usage import Consumer
 from requorum.offline.backups.database_file import Database
@@ -124,10 +125,10 @@ def advise(
         return text, [salvage()]
     if len(inputs) == 1 and inputs[0].database.has_checksum and inputs[0].source.database == inputs[0].source.given:
         command = ["etcdutl", "snapshot", "restore", as_argument(inputs[0].source.given), "--data-dir", "restored.etcd"]
-        command += restore_flags(_choose_bump(inputs[0]))
+        command += [new_token_flag(), *restore_flags(_choose_bump(inputs[0]))]
         text = (
             "Clients need a revision bump. For tools that cannot make one, use `salvage --bump` first. "
-            "Restore it with your distribution's command, or with:"
+            f"Restore it with your distribution's command, or with the following one. {TOKEN_RULE}"
         )
         summary = inputs[0].database.summary
         if summary and summary.auth_enabled:

@@ -77,6 +77,14 @@ def test_container_without_etcd_is_refused(host: FakeSystemdHost, given: Launchi
     assert "salvage etcd-data.tar.gz" in problem.remedy
 
 
+def test_the_printed_restore_gives_new_ids_at_each_use(host: FakeSystemdHost, tmp_path: Path) -> None:
+    [restore] = [line for line in refusal(host, COMMANDS).remedy.splitlines() if "snapshot restore" in line]
+    stand_in(tmp_path, "etcdutl", 'echo "$@"')
+    environment = {"PATH": f"{tmp_path}:/usr/bin:/bin"}
+    first, second = (subprocess.check_output(["sh", "-c", restore], env=environment, text=True) for _ in range(2))
+    assert first.partition("--initial-cluster-token ")[2] != second.partition("--initial-cluster-token ")[2]
+
+
 def test_container_that_only_has_the_variable_is_no_member(host: FakeSystemdHost) -> None:
     assert refusal(host, Launching()).code == "etcd-not-found"
 
