@@ -46,6 +46,7 @@ ENOUGH = {
     LossKind.OTHER_FORCED_RECOVERY: BOTH_FLAGS,
     LossKind.ORIGINAL_DATA: ["--survivor"],
     LossKind.INTACT_MAJORITY: ["--survivor"],
+    LossKind.SERVING_CLUSTER: ["--survivor"],
     LossKind.SERVING_MAJORITY: ["--survivor", "survivor:"],
     LossKind.CORRUPT_ALARM: ["--survivor", "survivor:"],
     LossKind.INELIGIBLE_SURVIVOR: [*BOTH_FLAGS, "--accept-loss survivor:"],
