@@ -200,6 +200,7 @@ def test_force_new_cluster(host: Host, cluster: Cluster) -> None:
         require(forced_start.check_no_data_returned(cluster))
     # THE POINT OF NO RETURN. `requorum abort` can undo everything before this action, and nothing once etcd has started.
     with action(START_ON_COPY if has_copy else START_WITH_FLAG) as executor:
+        executor.apply(forced_start.announce_in_drill(cluster))
         record = operations.marker.write_force_marker(facts, cluster.marker)
         if has_copy:
             # `mv` the old data aside and the copy into its place. Then lift the fence, and run `systemctl start`.

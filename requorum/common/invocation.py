@@ -86,7 +86,7 @@ def command(
         undelete=_current.undelete if restore is None and to_revision is None else None,
         renew_certificates=_current.renew_certificates and not (snapshot or revision),
         defragment=_current.defragment and not (snapshot or revision),
-        drill=_current.drill and not (snapshot or revision),
+        drill=_current.drill and not (snapshot or revision or _excludes_drill(adding)),
         identities=_current.identities or ((KEY_FILE,) if needs_key or snapshot.endswith(".age") else ()),
     ).command(mode)
 
@@ -114,10 +114,17 @@ def again(adding: Decisions) -> str:
     for word in words:
         if takes_value.get(word):
             next(words, None)
+        elif word == "--drill" and _excludes_drill(adding):
+            continue
         elif word.partition("=")[0] not in takes_value:
             kept.append(word)
     end = kept.index("--") if "--" in kept else len(kept)
     return sh(t"{kept[:end]:words} {_current.render(_current.decisions | adding):raw} {kept[end:]:words}").rstrip()
+
+
+def _excludes_drill(decisions: Decisions) -> bool:
+    """Return whether these flags are for a real failure. The markers continue a drill without `--drill`."""
+    return bool(replace(decisions, skip_step=()))
 
 
 def as_argument(path: object) -> str:

@@ -207,7 +207,7 @@ EXCLUDED = {
         *(option.name for option in DECISIONS if option.name not in ("accept-pause", "skip-step")),
     ),
     "assume-lost": ("drill", *_OTHER_WORK),
-    "drill": ("preconditions", "plan-file", "survivor", *_OTHER_WORK),
+    "drill": ("preconditions", "plan-file", "survivor", *(name for name in _OTHER_WORK if name != "lost")),
     "run-step": (
         *("abort", "preconditions", "plan-file", "renew-certificates", "defragment"),
         *_RESTORES,

@@ -2,6 +2,7 @@
 
 from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor
+from dataclasses import replace
 from pathlib import Path
 
 from requorum.audit.journal.records import Mode, StoreMeasured
@@ -17,7 +18,7 @@ from requorum.hosts.plugin.targets import targets
 from requorum.hosts.procedures import inspection
 from requorum.hosts.procedures.registry import Procedures
 from requorum.hosts.recovery import locks, waits
-from requorum.hosts.recovery.fixtures.cluster import Cluster
+from requorum.hosts.recovery.fixtures.cluster import Cluster, LaterSurvey
 from requorum.hosts.recovery.host import Host
 from requorum.hosts.recovery.roles import Role
 from requorum.hosts.recovery.run import Run
@@ -71,6 +72,7 @@ class HostCluster(ManagedCluster[Run]):
                 self._change_early(console, early_changes.put_data_back)
             if may_change and early_changes.find_unfenced(run):
                 self._change_early(console, early_changes.fence_hosts)
+            exercises.read_serving_members(run)
             exercises.assume_outage(run)
         finally:
             inspection.record_survey(run)
@@ -93,7 +95,11 @@ class HostCluster(ManagedCluster[Run]):
             inspection.record_verdict(self.run)
 
     def diagnose_at_end(self) -> Diagnosis:
-        return Cluster(self.run).diagnose_again(afresh=emptied_hosts(self.run.survey))
+        diagnosis = Cluster(self.run).diagnose_again(afresh=emptied_hosts(self.run.survey))
+        # A refusal gives no roles, and so may not say whether the cluster is down.
+        if outcome.is_down(diagnosis.plan(LaterSurvey).survey):
+            return replace(diagnosis, down=True)
+        return diagnosis
 
     def measure(self, member: str) -> StoreMeasured | None:
         facts = self.run.reached.get(member)

@@ -24,11 +24,15 @@ from requorum.plugin.evidence import Evidence, loading_renderers
 from requorum.plugin.outcome import (
     NONE_CHOSEN,
     RERUN,
+    STOPPED_SERVING,
     UNCHANGED,
     Tally,
     describe_run_changes,
     end_of,
     has_begun,
+    has_served,
+    has_stopped_serving,
+    is_down,
     list_serving,
     outcome,
     tally,
@@ -223,7 +227,7 @@ class Controller(StepRunner):
         if run.assumed:
             self._write(labelled("drill", "Taking a backup, and stopping the cluster."))
             with reporting_progress(run, self._write, self._status):
-                hooks_of(run).begin_outage()
+                hooks_of(run).begin_outage(self._config)
 
     def _check_locks(self, *, may_change: bool) -> None:
         run = self.run
@@ -247,9 +251,15 @@ class Controller(StepRunner):
     def _refuse(self, session: pytest.Session, why: str, advice: str) -> NoReturn:
         """End the run before any step has started."""
         self._stop = Stop(reason=why, advice=advice)
-        self._end(self.run.diagnosis, refused=f"{sentence(why)}\nNext: {advice}")
         total = tally(self.run.journal)
+        final = self.run.diagnosis
+        if final is not None and (total.changed or total.unknown):  # That diagnosis is out of date.
+            final = None if self._stopped else self._final_diagnosis(wait_for_election=False)
+        is_replaced = hooks_of(self.run).should_abort_drill(final)  # The next step is then that abort.
+        self._end(final, refused=sentence(why) if is_replaced else f"{sentence(why)}\nNext: {advice}")
         changes = describe_run_changes(self.run.journal) if total.changed or total.unknown else UNCHANGED
+        if has_stopped_serving(self.run, final):
+            changes = f"{STOPPED_SERVING}\n{changes}"
         if self._is_verbose and self._last_record.verdict and not self._has_shown_state:
             self._write(labelled("verdict", f"{self._last_record.verdict}. {self._last_record.state}"), "bold")
         self._write_ending(changes, total)
@@ -323,7 +333,7 @@ class Controller(StepRunner):
         hooks_of(self.run).end_steps(self._write)
         final: Diagnosis | None = self.run.current_diagnosis
         if self.run.changes and self.run.acts:
-            should_serve = self._procedure.must_end_serving and not session.testsfailed
+            should_serve = self._procedure.awaits_quorum and not session.testsfailed
             final = None if self._stopped else self._final_diagnosis(wait_for_election=should_serve)
         if session.exitstatus == pytest.ExitCode.NO_TESTS_COLLECTED and self.run.has_only_pending_steps:
             session.exitstatus = pytest.ExitCode.OK  # Only last steps are pending.
@@ -357,7 +367,7 @@ class Controller(StepRunner):
                 return ended.healthy if final else list_serving(self.cluster.diagnose_at_end())
             return None
 
-        run.local_state.put(describe_outcome(run, with_next_step(ended, run, self._stop), find_members))
+        run.local_state.put(describe_outcome(run, with_next_step(ended, run, self._stop, final), find_members))
         session = LastSteps(self._config)
         if self._stopped:
             self._write(labelled("waiting", "The site's last steps still run. Press Ctrl-C again to skip them."))
@@ -435,13 +445,15 @@ class Controller(StepRunner):
 
     def _final_diagnosis(self, *, wait_for_election: bool) -> Diagnosis | None:
         """Survey again and return the diagnosis, or None if that fails or is interrupted."""
-        deadline = time.monotonic() + (SETTLE_SECONDS if wait_for_election else 0)
+        deadline = time.monotonic() + SETTLE_SECONDS
         try:
             with reporting_progress(self.run, self._write, self._status), loading_renderers():
                 while True:
                     diagnosis = self.cluster.diagnose_at_end()
                     has_settled = not diagnosis.settling and not diagnosis.down
-                    if has_settled or time.monotonic() >= deadline:
+                    # An election that is going on must not be reported as a new outage.
+                    may_be_electing = diagnosis.settling and is_down(diagnosis) and has_served(self.run)
+                    if has_settled or not (wait_for_election or may_be_electing) or time.monotonic() >= deadline:
                         break
                     time.sleep(0.5)
                 is_serving = wait_for_election and diagnosis.members and has_settled
@@ -466,7 +478,7 @@ class Controller(StepRunner):
         self._final = final
         ended = outcome(self.run, final, stopped=stopped, refused=refused, status=status)
         ended = replace(ended, copies=self._copies)
-        self._last_record = self._evidence.with_signer(with_next_step(ended, self.run, self._stop))
+        self._last_record = self._evidence.with_signer(with_next_step(ended, self.run, self._stop, final))
         if self._plan_writer and not self._config.option.collectonly:
             self._plan_lines = self._plan_writer.write(has_passed=self._last_record.exit == 0)
         try:

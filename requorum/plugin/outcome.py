@@ -38,6 +38,7 @@ DONE, FAILED, INTERRUPTED, NONE_CHOSEN, REFUSED = 0, 1, 2, 5, 6
 UNCHANGED = "Nothing was changed."
 RERUN = "Run the same command again."
 FIX = "Fix the cause, then run the same command again."
+STOPPED_SERVING = "The cluster has stopped serving. Clients cannot write."
 NEVER_WRITTEN_WARNING = "The v3 store is empty. If this cluster should contain data, restore a snapshot with --restore."
 
 _SERVING = (Verdict.HEALTHY, Verdict.UNFINISHED, Verdict.DEGRADED, Verdict.UNDELETE)
@@ -181,6 +182,8 @@ def outcome(run: BaseRun, final: Diagnosis | None, *, stopped: bool, refused: st
         result, code, answer = "refused", REFUSED, [refused]
     elif unsuccessful := _unsuccessful(run, total, stopped=stopped, status=status, count=count):
         result, code, answer = unsuccessful
+    elif is_down_after_rollback(run, final):
+        result, code, answer = "failed", FAILED, ["The hosts were rolled back, but the cluster does not serve."]
     elif ending := procedure.ending():
         (result, answer), code = ending, DONE
     elif status == pytest.ExitCode.NO_TESTS_COLLECTED:
@@ -218,6 +221,8 @@ def outcome(run: BaseRun, final: Diagnosis | None, *, stopped: bool, refused: st
         if code == DONE:  # A danger turns a success into a failure.
             result, code, answer = "failed", FAILED, count
         answer = [*dangers, *answer]
+    if code != DONE and has_stopped_serving(run, final):
+        answer = [STOPPED_SERVING, *answer]
     inherited_tasks = [] if result == "aborted" else total.inherited_tasks  # A rollback ends the recovery's tasks.
     bump = run.bump.amount if result == "recovered" and run.bump else None
     return Ended(
@@ -248,6 +253,31 @@ def _is_skipped_for_fault(diagnosis: Diagnosis | None, total: Tally) -> bool:
     if diagnosis is None or all(reason == NO_CERTIFICATES for _, reason in total.skipped):
         return False
     return diagnosis.verdict is not Verdict.HEALTHY or bool(diagnosis.problems or diagnosis.missing)
+
+
+def is_down(final: Diagnosis) -> bool:
+    """Return whether a diagnosis at the end of a run shows that no member serves."""
+    return (final.down or final.verdict is Verdict.LOST) and not final.serving
+
+
+def is_down_after_rollback(run: BaseRun, final: Diagnosis | None) -> bool:
+    """Return whether an abort that had to bring the cluster back has not done so."""
+    procedure = cluster_of(run).procedures.leading
+    return procedure.terms.is_rollback and procedure.awaits_quorum and final is not None and is_down(final)
+
+
+def has_served(run: BaseRun) -> bool:
+    """Return whether the cluster served when this run began, or has done so since. Raises JournalError."""
+    if cluster_of(run).has_serving_member() or tally(run.journal).writable_at:
+        return True
+    return run.request.drill and run.recovery == run.name  # Its survey is from after the stop.
+
+
+def has_stopped_serving(run: BaseRun, final: Diagnosis | None) -> bool:
+    """Return whether the survey at the end shows that the cluster has gone down during this run. Raises JournalError."""
+    if final is None or final is run.diagnosis:
+        return False  # The hosts were not surveyed again.
+    return is_down(final) and has_served(run)
 
 
 def list_serving(diagnosis: Diagnosis) -> tuple[str, ...]:

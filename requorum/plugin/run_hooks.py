@@ -28,8 +28,12 @@ class RunHooks:
         """Run any steps that precede the confirmation, and return whether they have passed."""
         return True
 
-    def begin_outage(self) -> None:
+    def begin_outage(self, config: pytest.Config) -> None:
         """Stop the cluster if a drill has been confirmed, and survey it again."""
+
+    def should_abort_drill(self, final: Diagnosis | None) -> bool:
+        """Return whether a run that has not succeeded leaves a drill unfinished, which an abort can end."""
+        return False
 
     def begin_steps(self) -> None:
         """Start any work that the controller does beside the steps."""

@@ -63,6 +63,12 @@ class ByType:
         self.by_type[type(value)] = value
         return value
 
+    def close(self) -> None:
+        """Close each value that can be closed."""
+        for value in self.by_type.values():
+            if hasattr(value, "close"):
+                value.close()
+
 
 @dataclass
 class BaseRun(ABC):

@@ -133,6 +133,11 @@ class Description(ABC, Generic[SomeRun_co]):
         """The run changes hosts, and has succeeded only if the cluster serves afterwards."""
         return self.run.changes and not self.terms.is_rollback
 
+    @property
+    def awaits_quorum(self) -> bool:
+        """The run waits for the cluster to serve after its last step, and fails if it does not."""
+        return self.must_end_serving
+
     def selects(self, when: Collection[Verdict]) -> bool:
         """Return whether a step with this `when` belongs to the run."""
         return self.run.current_diagnosis.verdict in when

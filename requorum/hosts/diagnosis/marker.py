@@ -28,7 +28,7 @@ def make_marker(
     bump = diagnosis.plan(BumpPlan).record
     marker = _merge_markers(existing, new, survivor) if existing else _make_first_marker(new, diagnosis, survivor)
     # After the forced start, a resumed run finds a quorum. It must still know that this recovery has forced.
-    forces = diagnosis.verdict is Verdict.LOST or any(earlier.forces for earlier in existing)
+    forces = diagnosis.verdict is Verdict.LOST or any(earlier.may_have_forced for earlier in existing)
     # A resumed run that does not decide about the bump again must give the same answer on restarting the clients.
     lossless = marker.lossless
     if diagnosis.bump:
@@ -52,13 +52,13 @@ def _make_first_marker(new: Marker, diagnosis: HostDiagnosis, survivor: HostFact
 
 
 def _merge_markers(existing: Sequence[Marker], new: Marker, survivor: HostFacts | None) -> Marker:
-    """Return what the earlier runs have recorded, without the baseline (`found`), which is each host's own."""
+    """Return what the earlier runs have recorded, without `found` and `is_before_force`, which are each host's own."""
     # An interrupted run may have written these values to only some hosts. `max` prefers a value to an empty string.
     plan = max(marker.plan for marker in existing)
     dropped_id = max(marker.way_back for marker in existing)
     if is_rollback_obsolete(dropped_id, survivor):
         dropped_id = ""  # The join has succeeded after all, so no later run may force that member out.
-    return replace(existing[0], found=None, way_back=dropped_id, plan=plan or new.plan)
+    return replace(existing[0], found=None, is_before_force=False, way_back=dropped_id, plan=plan or new.plan)
 
 
 def member_lines(facts: HostFacts) -> tuple[str, ...]:

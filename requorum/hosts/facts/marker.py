@@ -180,6 +180,13 @@ class Marker:
     """What that inspection has found."""
     drill: bool = False
     """A drill has stopped the members, so the recovery forces a new cluster although they have their data."""
+    is_before_force: bool = False
+    """The drill has not begun its forced start. Only hosts other than the survivor record this."""
+
+    @property
+    def may_have_forced(self) -> bool:
+        """The survivor may have been forced, as far as this marker shows."""
+        return self.forces and not self.is_before_force
 
     @property
     def any_bump(self) -> DatabaseBump | Restore | None:

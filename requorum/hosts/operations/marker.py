@@ -21,7 +21,13 @@ from requorum.run.change import Change
 
 
 def marker_for(
-    facts: HostFacts, template: Marker, *, removed: bool = False, lost: bool = False, foreign: bool = False
+    facts: HostFacts,
+    template: Marker,
+    *,
+    removed: bool = False,
+    lost: bool = False,
+    foreign: bool = False,
+    before_force: bool = False,
 ) -> Marker:
     """Return the recovery's marker with this host's baseline, which is the state that `--abort` restores.
 
@@ -34,7 +40,10 @@ def marker_for(
             so that an abort does not restart the old cluster.
         lost: The host had a marker, and it is gone. The baseline is then unknown, and nothing can be rolled back.
         foreign: The host's data is that of a cluster that emptied hosts have bootstrapped. An abort must not start it.
+        before_force: A drill has not begun its forced start, and will write this marker again before it does.
     """
+    if before_force:
+        template = replace(template, is_before_force=True)
     if facts.marker or lost:
         return replace(template, found=facts.baseline)
     unit = facts.unit
@@ -77,11 +86,9 @@ def _is_repaired(facts: HostFacts, marker: Marker, repair: str) -> bool:
     return any(work.name == repair and facts.name in work.hosts for work in marker.repairs)
 
 
-def write_marker(
-    facts: HostFacts, template: Marker, *, removed: bool = False, lost: bool = False, foreign: bool = False
-) -> list[Change]:
+def write_marker(facts: HostFacts, template: Marker, *, lost: bool = False, **history: bool) -> list[Change]:
     """Record on the host which recovery is in progress, and the host's baseline. The arguments are those of `marker_for`."""
-    content = marker_for(facts, template, removed=removed, lost=lost, foreign=foreign)
+    content = marker_for(facts, template, lost=lost, **history)
     forget = _forget_installation(facts) if facts.marker is None and not lost else []
     return [*forget, *runtime_of(facts).save_settings(facts), _write(facts, marker.PATH, content)]
 

@@ -4,6 +4,8 @@ from collections.abc import Sequence
 
 from requorum.common import invocation
 from requorum.common.problems import describe_by_host, introduce
+from requorum.hosts.diagnosis.preflight.running import is_in_quorum
+from requorum.hosts.diagnosis.unreachable import Survey, reached_hosts
 from requorum.hosts.diagnosis.verdict.members import may_join
 from requorum.hosts.diagnosis.verdict.postponed import FENCE, JOIN, Postponed, left_out_hosts
 from requorum.hosts.diagnosis.verdict.result import HostDiagnosis
@@ -21,6 +23,17 @@ from requorum.run.unknown import UnreachableHost
 from requorum.run.verdict import Verdict
 
 _THEN_RERUN = "Then run the same command again."
+
+
+def is_down(survey: Survey) -> bool:
+    """Return whether a survey shows that the cluster does not serve. Hosts that could not be asked do not show that."""
+    reached = reached_hosts(survey)
+    if any(facts.api.is_healthy or facts.serves_others or is_in_quorum(facts) for facts in reached):
+        return False
+    if any(facts.api.status is not None and not facts.fenced for facts in reached):
+        return True  # This member responds, and has no quorum.
+    # The members on the unreachable hosts may have a quorum of their own.
+    return bool(reached) and not any(facts.listening_peer_urls for facts in reached)
 
 
 def describe_unfenced(run: Run, final: HostDiagnosis) -> list[str]:

@@ -11,8 +11,8 @@ import pytest
 from requorum.audit.journal.file import JournalError
 from requorum.hosts.diagnosis.verdict.result import HostDiagnosis
 from requorum.hosts.facts.without_member import NO_MEMBER, HostWithoutMember, hosts_without_member
+from requorum.hosts.plugin import drill_ending, exercises, groups, outcome, postponing, steps, survey
 from requorum.hosts.plugin import early_steps as early
-from requorum.hosts.plugin import exercises, groups, outcome, postponing, steps, survey
 from requorum.hosts.plugin.readiness import ReadinessRunner
 from requorum.hosts.procedures.registry import Procedures
 from requorum.hosts.recovery import locks, waits
@@ -47,11 +47,17 @@ class HostRunHooks(RunHooks):
         return count_fetched_bytes(self._run)
 
     def run_early_steps(self, config: pytest.Config) -> bool:
-        return early.run_early_steps(config, self._run)
+        has_passed = early.run_early_steps(config, self._run)
+        if has_passed and self._run.assumed:
+            exercises.require_ready(config, self._run)
+        return has_passed
 
-    def begin_outage(self) -> None:
+    def begin_outage(self, config: pytest.Config) -> None:
         if self._run.assumed:
-            exercises.stop_majority(self._run)
+            exercises.stop_majority(config, self._run)
+
+    def should_abort_drill(self, final: Diagnosis | None) -> bool:
+        return drill_ending.is_abort_advisable(self._run, final)
 
     def begin_steps(self) -> None:
         run = self._run

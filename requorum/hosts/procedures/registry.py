@@ -13,6 +13,7 @@ from requorum.hosts.diagnosis.preflight.start_failures import describe_unusable_
 from requorum.hosts.diagnosis.verdict.result import HostDiagnosis
 from requorum.hosts.procedures.abort.changed_hosts import accept_changed_hosts as accept_changed_hosts
 from requorum.hosts.procedures.abort.procedure import AbortProcedure
+from requorum.hosts.procedures.abort.rules import plan_rollback as plan_rollback
 from requorum.hosts.procedures.base import Procedure
 from requorum.hosts.procedures.bump.rules import add_forced_bump
 from requorum.hosts.procedures.certificates.fixture import Authority as Authority

@@ -7,6 +7,7 @@ from functools import cached_property
 
 from requorum.etcd.bump import DatabaseBump
 from requorum.etcd.restore import Restore
+from requorum.hosts.diagnosis.lineage import own_id
 from requorum.hosts.diagnosis.preflight.capacity import has_alarm, has_large_database, is_out_of_space
 from requorum.hosts.diagnosis.preflight.certificates import CertificateOrder
 from requorum.hosts.diagnosis.preflight.hosts import manual_force_flags
@@ -18,6 +19,7 @@ from requorum.hosts.facts.bump import is_bump_pending
 from requorum.hosts.facts.client_host import AnyFacts
 from requorum.hosts.facts.clients import client_roles
 from requorum.hosts.facts.host import HostFacts
+from requorum.hosts.facts.marker import Marker
 from requorum.hosts.operations.membership import has_learners
 from requorum.hosts.runtimes.static_pod.probe import probe_needs_all_members
 from requorum.inventory import Inventory
@@ -168,9 +170,19 @@ def uninspected_hosts(roles: Roles) -> set[str]:
     # Once hosts have joined, only the markers show where their data came from. One that was away may have an old marker.
     recovery = max((marker.recovery for marker in markers), default="")
     for marker in markers:
+        if _has_lost_survivor(marker, roles):
+            continue  # The cluster continues from older data, and not from that which the marker names.
         if marker.recovery == recovery:
             hosts.update(marker.uninspected)
     return hosts
+
+
+def _has_lost_survivor(marker: Marker, roles: Roles) -> bool:
+    """Return whether one of the original members has taken the place of the survivor that was to be forced."""
+    survivor = roles.reached.get(roles.diagnosis.survivor)
+    if survivor is None or survivor.name == marker.survivor:
+        return False
+    return marker.forces and own_id(survivor) in marker.member_ids
 
 
 def _is_survivor_unchecked(roles: Roles) -> bool:

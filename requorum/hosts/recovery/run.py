@@ -262,6 +262,9 @@ class Run(BaseRun):
     def is_drill(self) -> bool:
         """This run begins or continues a drill. Without the flag, one that has stopped no majority is only undone."""
         markers = [marker for marker in self.own_markers if marker.drill]
+        is_restart = self.diagnosis is not None and self.diagnosis.verdict is Verdict.RESTARTABLE
+        if markers and is_restart and self.recovery != self.name and self.mode != "abort":
+            return False  # A real failure has ended the drill, and this run only starts the members.
         is_serving = any(facts.api.is_healthy for facts in self.reached.values())
         is_forced = any(facts.forced_by and facts.forced_by.drill for facts in self.reached.values())
         return self.request.drill or (bool(markers) and (is_forced or not is_serving))
@@ -456,7 +459,7 @@ class Run(BaseRun):
 
     def close(self) -> None:
         """Close every connection and each resource that can be closed, and release the lock."""
-        for resource in (*self.diallers.values(), *self.remotes.values(), *self.resources.by_type.values(), self.lock):
+        for resource in (*self.diallers.values(), *self.remotes.values(), self.resources, self.lock):
             if resource is not None and hasattr(resource, "close"):
                 resource.close()
 

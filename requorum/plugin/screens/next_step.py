@@ -4,6 +4,7 @@ import re
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, replace
 
+from requorum.audit.journal.file import JOURNAL_REMEDY
 from requorum.audit.journal.records import Ended
 from requorum.common import invocation
 from requorum.common.decisions import UNDECIDED, Decisions
@@ -11,17 +12,28 @@ from requorum.common.parsing.setting_names import is_setting
 from requorum.common.problems import Problem
 from requorum.common.wording import Detailed, lines
 from requorum.plugin.cluster import cluster_of
-from requorum.plugin.outcome import DONE, FAILED, INTERRUPTED, REFUSED
+from requorum.plugin.outcome import (
+    DONE,
+    FAILED,
+    INTERRUPTED,
+    REFUSED,
+    has_stopped_serving,
+    is_down,
+    is_down_after_rollback,
+)
 from requorum.plugin.output.alike import merge_advice, merge_alike, merge_problems
 from requorum.plugin.output.layout import flowed, grouped, unique
+from requorum.plugin.run_hooks import hooks_of
 from requorum.plugin.screens.choice import choose_advice
 from requorum.plugin.screens.names import HostNames
 from requorum.plugin.screens.state import blocking_problems, describe_state
 from requorum.plugin.site.names import offer_skip
 from requorum.plugin.steps.failure import Failure
+from requorum.plugin.steps.step import INSPECT_HOST
 from requorum.run.advice import Tried
 from requorum.run.base_run import BaseRun
 from requorum.run.causes import Causes, Repairable, find_causes, find_causes_of_check
+from requorum.run.diagnosis import Diagnosis
 from requorum.run.outlook import add_decisions
 from requorum.run.verdict import Verdict
 
@@ -46,8 +58,8 @@ class Stop:
     """The names of the steps that failed or were interrupted, if all of them are site steps."""
 
 
-def with_next_step(ended: Ended, run: BaseRun, stop: Stop) -> Ended:
-    """Return the last record with the state, the cause and the next step."""
+def with_next_step(ended: Ended, run: BaseRun, stop: Stop, final: Diagnosis | None = None) -> Ended:
+    """Return the last record with the state, the cause and the next step. `final` is the diagnosis at the end."""
     if run.diagnosis is not None:
         ended = replace(ended, state=describe_state(run))
     if ended.exit == DONE:
@@ -58,18 +70,71 @@ def with_next_step(ended: Ended, run: BaseRun, stop: Stop) -> Ended:
     causes = rank_problems(run, stop)
     all_advice = _list_advice(run, stop, causes)
     advice = _choose(run, all_advice, causes)
-    step = _follow_failure(run, ended, stop, _lay_out(run, advice, causes))
+    outage = _find_causes_of_outage(run, final)
+    if hooks_of(run).should_abort_drill(final):
+        step = _end_drill(ended, advice)
+    elif failed_hosts := [problem for problem in outage if problem.decisions.lost]:
+        step = _go_on_without(run, failed_hosts)
+    elif recovery := _find_recovery(run, final, stop, advice):
+        step = NextStep("To bring the cluster back, run:", recovery)
+    else:
+        step = _follow_failure(run, ended, stop, _lay_out(run, advice, causes))
     code = stop.advice.code if isinstance(stop.advice, Detailed) else ""
     if causes.first and lines(*advice).count("\n") < lines(*all_advice).count("\n"):
         code = code or causes.first[0].code
     rest = f"More advice is in `{invocation.subcommand(f'explain {code}')}`, -v and the report." if code else ""
     return replace(
         ended,
-        causes=unique([stop.reason, *_describe(run, causes.first), *_describe_unexplained(run, stop)]),
+        causes=unique([stop.reason, *_describe(run, [*outage, *causes.first]), *_describe_unexplained(run, stop)]),
         also=lines(_name_others(run, causes.others), rest),
         next_step=step.text,
         next_command=step.command,
     )
+
+
+def _is_new_outage(run: BaseRun, final: Diagnosis | None) -> bool:
+    """Return whether the cluster has stopped serving, although the run was not going to stop it."""
+    return has_stopped_serving(run, final) and run.current_diagnosis.verdict not in (Verdict.LOST, Verdict.RESTORE)
+
+
+def _find_causes_of_outage(run: BaseRun, final: Diagnosis | None) -> list[Problem]:
+    """Return what keeps the cluster down at the end. If the run has stopped members itself, only dead hosts count."""
+    if final is None or final is run.diagnosis or not is_down(final):
+        return []
+    if _is_new_outage(run, final):
+        return list(final.problems)
+    return [problem for problem in final.problems if problem.decisions.lost]
+
+
+def _find_recovery(run: BaseRun, final: Diagnosis | None, stop: Stop, advice: Sequence[str]) -> str:
+    """Return the command that brings the cluster back, if the advice of the failure would not; otherwise empty."""
+    if final is None or final is run.diagnosis or not is_down(final):
+        return ""
+    if _is_new_outage(run, final) and advice == [flowed(INSPECT_HOST)]:
+        return invocation.command("recovery")  # The outage is why the step has failed.
+    if run.request.drill and final.verdict is Verdict.RESTARTABLE:
+        return invocation.plain("recovery")  # A member has lost its data, which ends the drill.
+    if is_down_after_rollback(run, final) and not stop.failures and not stop.reason:
+        return invocation.plain("recovery")
+    return ""
+
+
+def _go_on_without(run: BaseRun, failed_hosts: Sequence[Problem]) -> NextStep:
+    """Return how to bring the cluster back. The advice of the failed step assumes that these hosts are up."""
+    names = HostNames(run.inventory.all_names)
+    decisions = add_decisions(UNDECIDED, failed_hosts)
+    remedies = unique(flowed(names.shorten_subject(problem.remedy)) for problem in failed_hosts)
+    hosts = names.shorten(", ".join(decisions.lost))
+    text = lines(*remedies, f"To bring the cluster back, keep {hosts} off and run:")
+    return NextStep(text, invocation.command("recovery", adding=decisions))
+
+
+def _end_drill(ended: Ended, advice: Sequence[str]) -> NextStep:
+    """Return the abort of a drill. Whatever else has to be corrected can wait until the cluster serves."""
+    text = "To end the drill, run:" if ended.healthy else "To end the drill and start the stopped members, run:"
+    if flowed(JOURNAL_REMEDY) in advice:  # An abort needs a journal too.
+        text = lines(JOURNAL_REMEDY, text)
+    return NextStep(text, invocation.plain("abort"))
 
 
 def rank_problems(run: BaseRun, stop: Stop) -> Causes:

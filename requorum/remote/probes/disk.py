@@ -28,6 +28,8 @@ class Room:
     """None if they are unknown, or if the file system allocates them on demand."""
     used: int | None = None
     """None if it is unknown."""
+    reserved: int = 0
+    """The part of `free` that a snapshot will take first."""
 
     @classmethod
     def from_counts(cls, free: int, inodes: int, free_inodes: int, used: int | None = None) -> Room:
@@ -35,7 +37,7 @@ class Room:
         return cls(free, free_inodes if inodes > 0 else None, used)
 
     def missing_bytes(self, needed: int) -> int:
-        return max(0, needed - self.free)
+        return max(0, needed + self.reserved - self.free)
 
     @property
     def is_out_of_inodes(self) -> bool:

@@ -36,6 +36,9 @@ def check_room(code: str, place: Place, needed: int, purpose: str) -> list[Probl
     findings = []
     remedies = []
     if missing := room.missing_bytes(needed):
+        if room.reserved:
+            needed += room.reserved
+            purpose = f"a snapshot and {purpose}"
         findings.append("There is too little free space.")
         findings.append(f"{place.name} has {size(room.free)} free, and needs {size(needed)} for {purpose}.")
         remedies.append(_advise_on_bytes(missing, place.other_files))

@@ -47,7 +47,7 @@ def other_recovery(
     """
     markers = {}
     for facts in reached_hosts(survey):
-        if facts.marker and facts.marker.forces and facts.marker.survivor not in members:
+        if facts.marker and facts.marker.may_have_forced and facts.marker.survivor not in members:
             markers[facts.name] = facts.marker
     conflict = _find_conflict(markers, inventory, survey, kept, members)
     if conflict:

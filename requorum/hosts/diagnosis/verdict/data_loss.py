@@ -311,7 +311,7 @@ def _marker_naming(survivor: str, reached: Sequence[HostFacts]) -> Marker | None
     for facts in reached:
         marker = facts.marker
         # A recovery of a cluster with quorum also names a survivor, but forces no member.
-        if marker is not None and marker.forces and marker.survivor == survivor:
+        if marker is not None and marker.may_have_forced and marker.survivor == survivor:
             return marker
     return None
 

@@ -11,6 +11,7 @@ from requorum.hosts.diagnosis.assessment.hosts import DataStatus
 from requorum.hosts.diagnosis.assessment.origins import find_blank_voters
 from requorum.hosts.diagnosis.assessment.rejoined import is_about_to_serve
 from requorum.hosts.diagnosis.assessment.survivor import Candidate, choose_survivor
+from requorum.hosts.diagnosis.drills import is_drill_before_force
 from requorum.hosts.diagnosis.hazards.misplaced_data import describe_uninspected, has_unverified_copy
 from requorum.hosts.diagnosis.hazards.old_copies import may_have_old_copy
 from requorum.hosts.diagnosis.unreachable import reached_hosts
@@ -66,7 +67,9 @@ def _diagnose_without_quorum(hosts: Hosts) -> HostDiagnosis:
 
 
 def _is_stopped_by_drill(outage: Outage) -> bool:
-    """Return whether a drill has fenced so many of its original members that the others have no quorum."""
+    """Return whether a drill has fenced so many of its original members that the others have no quorum, and goes on."""
+    if len(outage.intact) < len(outage.voters) and is_drill_before_force(outage.hosts.reached):
+        return False  # A member has really failed. That ends the drill, and the others are started.
     voter_ids = {voter.member.id for voter in outage.voters}
     stopped = 0
     for facts in outage.hosts.current:

@@ -53,6 +53,11 @@ class AbortProcedure(Procedure):
     def terms(self) -> Terms:
         return self._undone.terms.rolled_back()
 
+    @property
+    def awaits_quorum(self) -> bool:
+        """A drill began with a cluster that served, so its abort has to end with one."""
+        return any(marker.drill for marker in self.run.own_markers)
+
     def heading(self) -> str:
         cluster = self.run.inventory.cluster
         return f"This run will roll back that {self.terms.noun} of cluster {cluster}, as listed above."
@@ -93,4 +98,5 @@ class AbortProcedure(Procedure):
         but = ", except for what site steps changed" if inventory.steps else ""
         if self._changed_since:
             but += " and as noted below" if but else ", except as noted below"
-        return "aborted", [f"Every host is back in its original state{but}.", backups, *plan.left]
+        hosts = "host" if len(self.run.reached) == len(self.run.survey) else "reachable host"
+        return "aborted", [f"Every {hosts} is back in its original state{but}.", backups, *plan.left]

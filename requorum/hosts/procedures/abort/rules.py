@@ -15,6 +15,7 @@ from requorum.common.problems import Evidence, Problem
 from requorum.common.wording import set_lost
 from requorum.etcd.restore import Restore
 from requorum.hosts.diagnosis.assessment.hosts import find_discarded_before_abort
+from requorum.hosts.diagnosis.drills import has_drill_majority, has_intact_data, is_drill_before_force
 from requorum.hosts.diagnosis.endpoints import host_addresses
 from requorum.hosts.diagnosis.hazards.blockers import duplicate_machines, find_blockers
 from requorum.hosts.diagnosis.hazards.misplaced_data import is_empty_host
@@ -63,7 +64,8 @@ def plan_rollback(
     # The reason is left out: it varies between surveys (timeout, no route), and this text is what the operator confirms.
     left = [_describe_uninspected(host) for host in unreachable]
     left += [line for facts in reached for line in (*_describe_remaining_fence(facts), *_describe_earlier_force(facts))]
-    uninspected = _check_all_inspected(unreachable, inventory)
+    # The majority that a drill has stopped must not wait for another host. That one is rolled back when it returns.
+    uninspected = [] if has_drill_majority(reached) else _check_all_inspected(unreachable, inventory)
     if not markers:
         return HostRollbackPlan(problems=tuple(uninspected), left=tuple(left))
 
@@ -82,8 +84,8 @@ def plan_rollback(
         *_check_empty_hosts_stopped(reached, kept),
         *duplicate_machines(clients, reached, inventory.all_names),
     ]
-    # The markers of one recovery differ in each host's baseline. Without it, each is checked once.
-    distinct_markers = {replace(marker, found=None) for marker in markers.values()}
+    # The markers of one recovery differ in each host's own values. Without those, each is checked once.
+    distinct_markers = {replace(marker, found=None, is_before_force=False) for marker in markers.values()}
     for marker in sorted(distinct_markers, key=lambda marker: marker.recovery):
         doubts = check_membership(marker, inventory, survey)
         if doubts and _can_ignore(doubts, marker, reached):
@@ -280,6 +282,9 @@ def _check_before_point_of_no_return(marker: Marker, survey: Survey, kept: Seque
         return _check_restore_not_started(marker, marker.restore, survey)
     survivor = survey.get(marker.survivor)
     if not isinstance(survivor, HostFacts):
+        if is_drill_before_force(kept) and has_drill_majority(kept):
+            intact = next(filter(has_intact_data, kept))
+            return _check_member_list_unchanged(marker, intact, member_lines(intact))
         state = (
             f"{describe_absence(survivor)}: {survivor.reason.rstrip('.')}" if survivor else "is not in the inventory"
         )

@@ -8,9 +8,13 @@ from collections.abc import Iterator
 from dataclasses import replace
 
 from requorum.audit.report.terms import DRILL
+from requorum.common.wording import as_sentence
 from requorum.etcd.storage.membership import quorum_of
+from requorum.hosts.diagnosis.drills import is_drill_before_force
 from requorum.hosts.diagnosis.marker import member_lines
+from requorum.hosts.diagnosis.preflight.capacity import database_bytes
 from requorum.hosts.diagnosis.verdict.result import HostDiagnosis
+from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.procedures.preview import assume_outage
 from requorum.hosts.procedures.recovery import RecoveryProcedure
 from requorum.hosts.recovery.run import Run
@@ -30,6 +34,15 @@ def is_interrupted_stop(run: Run) -> bool:
     return bool(serving and markers) and member_lines(serving[0]) == markers[0].members
 
 
+def find_witnesses(run: Run) -> list[str]:
+    """Return the hosts whose markers are to show that a drill has not begun its forced start, until it does."""
+    diagnosis = run.current_diagnosis
+    if diagnosis.verdict is not Verdict.LOST or not is_drill_before_force(run.reached.values()):
+        return []
+    marked = [facts for facts in run.reached.values() if facts.marker and facts.has_data]
+    return [facts.name for facts in marked if facts.name != diagnosis.survivor]
+
+
 def find_obstacle(run: Run) -> str:
     """Return why a drill of this serving cluster would not be safe, as a sentence; empty if it is."""
     inventory, diagnosis = run.inventory, run.current_diagnosis
@@ -46,7 +59,30 @@ def find_obstacle(run: Run) -> str:
         return "With `keep_tail: false` in the inventory, a drill could lose acknowledged writes."
     if inventory.etcd.survivor:
         return "The inventory names a `survivor`, which may lack the last writes. A drill has to choose its own."
+    for facts in run.reached.values():
+        data = facts.live_data
+        if data is None or data.unread or data.busy:
+            continue  # Nothing is known against it.
+        if data.error:
+            return (
+                f"The data of {facts.name} cannot be read, so its etcd may not start again. {as_sentence(data.error)}"
+            )
+        if data.membership_conflict:
+            return (
+                f"A recovery could not determine the members. The database of {facts.name} {data.membership_conflict}."
+            )
     return ""
+
+
+def reserve_snapshot(facts: HostFacts) -> HostFacts:
+    """Return the facts of the survivor, with the room set aside that the drill's snapshot takes before the recovery."""
+    provisions = facts.machine.provisions
+    disks = []
+    for disk in provisions.disks:
+        if provisions.is_same_disk(disk.place, "backup"):
+            disk = replace(disk, room=replace(disk.room, reserved=database_bytes(facts)))
+        disks.append(disk)
+    return replace(facts, machine=replace(facts.machine, provisions=replace(provisions, disks=tuple(disks))))
 
 
 def assume_drill(run: Run) -> HostDiagnosis:
