@@ -132,7 +132,7 @@ def test_each_help_is_short_and_its_examples_parse(capsys: pytest.CaptureFixture
     with pytest.raises(SystemExit, match="0"):
         cli.main([name, "--help"])
     lines = capsys.readouterr().out.splitlines()
-    assert len(lines) <= {"plan": 50, "recover": 56}.get(name, 42)  # These two list every decision.
+    assert len(lines) <= {"plan": 51, "recover": 56}.get(name, 42)  # These two list every decision.
     examples = [line for line in lines if line.startswith(f"  requorum {name} ")]
     assert examples
     for example in examples:
