@@ -133,6 +133,7 @@ def test_commit_wal(host: Host, cluster: Cluster) -> None:
     by_hand="""
         etcdutl snapshot restore "$DATA_DIR/member/snap/db" --data-dir="$DATA_DIR/copy" --skip-hash-check \\
           --bump-revision=1000000000 --mark-compacted --name="$NAME" --initial-cluster="$NAME=$PEER_URL" \\
+          --initial-cluster-token="$(cat /proc/sys/kernel/random/uuid)" \\
           --initial-advertise-peer-urls="$PEER_URL" && chown -R --reference="$DATA_DIR/member" "$DATA_DIR/copy"
         # Unlike Requorum's copy, this one has a new cluster ID, no v2 data, and no write that only the WAL has.
         # Before etcd 3.5, use etcdctl. Before 3.4.27 and 3.5.10, omit the two flags of the bump, and restart the clients.
@@ -175,7 +176,8 @@ def test_force_and_bump_copy(host: Host, cluster: Cluster) -> None:
     destructive=True,
     by_hand="""
         if [ -d "$DATA_DIR/copy/member" ]; then \\
-          mv "$DATA_DIR/member" "$BACKUP/" && mv "$DATA_DIR/copy/member" "$DATA_DIR/" && rmdir "$DATA_DIR/copy"; \\
+          mv --backup=numbered "$DATA_DIR/member" "$BACKUP/" \\
+          && mv "$DATA_DIR/copy/member" "$DATA_DIR/" && rmdir "$DATA_DIR/copy"; \\
         else echo ETCD_FORCE_NEW_CLUSTER=true >> "$CONF"; fi && systemctl start etcd
     """,
 )

@@ -86,7 +86,7 @@ def test_back_up_joiner(host: Host, cluster: Cluster) -> None:
     on=Role.NEW_MEMBERS,
     when=ACTS,
     parallel=True,
-    by_hand='[ ! -e "$DATA_DIR/member" ] || mv "$DATA_DIR/member" "$BACKUP/"',
+    by_hand='[ ! -e "$DATA_DIR/member" ] || mv --backup=numbered "$DATA_DIR/member" "$BACKUP/"',
 )
 def test_move_data_aside(host: Host, cluster: Cluster) -> None:
     """A new member must find no data. Nothing is deleted, and the files of other programs stay."""
