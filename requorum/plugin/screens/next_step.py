@@ -29,7 +29,6 @@ from requorum.plugin.screens.names import HostNames
 from requorum.plugin.screens.state import blocking_problems, describe_state
 from requorum.plugin.site.names import offer_skip
 from requorum.plugin.steps.failure import Failure
-from requorum.plugin.steps.step import INSPECT_HOST
 from requorum.run.advice import Tried
 from requorum.run.base_run import BaseRun
 from requorum.run.causes import Causes, Repairable, find_causes, find_causes_of_check
@@ -75,7 +74,7 @@ def with_next_step(ended: Ended, run: BaseRun, stop: Stop, final: Diagnosis | No
         step = _end_drill(ended, advice)
     elif failed_hosts := [problem for problem in outage if problem.decisions.lost]:
         step = _go_on_without(run, failed_hosts)
-    elif recovery := _find_recovery(run, final, stop, advice):
+    elif recovery := _find_recovery(run, final, stop):
         step = NextStep("To bring the cluster back, run:", recovery)
     else:
         step = _follow_failure(run, ended, stop, _lay_out(run, advice, causes))
@@ -106,11 +105,12 @@ def _find_causes_of_outage(run: BaseRun, final: Diagnosis | None) -> list[Proble
     return [problem for problem in final.problems if problem.decisions.lost]
 
 
-def _find_recovery(run: BaseRun, final: Diagnosis | None, stop: Stop, advice: Sequence[str]) -> str:
+def _find_recovery(run: BaseRun, final: Diagnosis | None, stop: Stop) -> str:
     """Return the command that brings the cluster back, if the advice of the failure would not; otherwise empty."""
     if final is None or final is run.diagnosis or not is_down(final):
         return ""
-    if _is_new_outage(run, final) and advice == [flowed(INSPECT_HOST)]:
+    has_own_cause = stop.reason or stop.site_steps or any(failure.problems for failure in stop.failures)
+    if _is_new_outage(run, final) and not has_own_cause:
         return invocation.command("recovery")  # The outage is why the step has failed.
     if run.request.drill and final.verdict is Verdict.RESTARTABLE:
         return invocation.plain("recovery")  # A member has lost its data, which ends the drill.
