@@ -35,6 +35,10 @@ class RunHooks:
         """Return whether a run that has not succeeded leaves a drill unfinished, which an abort can end."""
         return False
 
+    def has_member_data(self, final: Diagnosis | None) -> bool:
+        """Return whether a recovery could continue with the data of a member that was reached at the end of the run."""
+        return True
+
     def begin_steps(self) -> None:
         """Start any work that the controller does beside the steps."""
 

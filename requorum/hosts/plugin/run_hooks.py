@@ -9,6 +9,7 @@ from typing import cast
 import pytest
 
 from requorum.audit.journal.file import JournalError
+from requorum.hosts.diagnosis.unreachable import reached_hosts
 from requorum.hosts.diagnosis.verdict.result import HostDiagnosis
 from requorum.hosts.facts.without_member import NO_MEMBER, HostWithoutMember, hosts_without_member
 from requorum.hosts.plugin import drill_ending, exercises, groups, outcome, postponing, steps, survey
@@ -18,6 +19,7 @@ from requorum.hosts.procedures.registry import Procedures
 from requorum.hosts.recovery import locks, waits
 from requorum.hosts.recovery.background import Background
 from requorum.hosts.recovery.backups.fetch import BackgroundFetch, count_fetched_bytes
+from requorum.hosts.recovery.fixtures.cluster import LaterSurvey
 from requorum.hosts.recovery.joins.emptied import add_learned_joiners, find_late_hosts
 from requorum.hosts.recovery.run import Run
 from requorum.hosts.storage import wal_cache
@@ -58,6 +60,11 @@ class HostRunHooks(RunHooks):
 
     def should_abort_drill(self, final: Diagnosis | None) -> bool:
         return drill_ending.is_abort_advisable(self._run, final)
+
+    def has_member_data(self, final: Diagnosis | None) -> bool:
+        if final is None or not final.has_plan(LaterSurvey):
+            return True
+        return any(facts.has_data for facts in reached_hosts(final.plan(LaterSurvey).survey))
 
     def begin_steps(self) -> None:
         run = self._run

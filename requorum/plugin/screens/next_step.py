@@ -2,6 +2,7 @@
 
 import re
 from collections.abc import Iterable, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, replace
 
 from requorum.audit.journal.file import JOURNAL_REMEDY
@@ -35,6 +36,7 @@ from requorum.run.causes import Causes, Repairable, find_causes, find_causes_of_
 from requorum.run.diagnosis import Diagnosis
 from requorum.run.outlook import add_decisions
 from requorum.run.verdict import Verdict
+lazy from requorum.run.snapshots.search import list_archives
 
 
 @dataclass(frozen=True)
@@ -73,7 +75,8 @@ def with_next_step(ended: Ended, run: BaseRun, stop: Stop, final: Diagnosis | No
     if hooks_of(run).should_abort_drill(final):
         step = _end_drill(ended, advice)
     elif failed_hosts := [problem for problem in outage if problem.decisions.lost]:
-        step = _go_on_without(run, failed_hosts)
+        has_data = hooks_of(run).has_member_data(final)
+        step = _go_on_without(run, failed_hosts) if has_data else _restore_without(run, failed_hosts)
     elif recovery := _find_recovery(run, final, stop):
         step = NextStep("To bring the cluster back, run:", recovery)
     else:
@@ -127,6 +130,23 @@ def _go_on_without(run: BaseRun, failed_hosts: Sequence[Problem]) -> NextStep:
     hosts = names.shorten(", ".join(decisions.lost))
     text = lines(*remedies, f"To bring the cluster back, keep {hosts} off and run:")
     return NextStep(text, invocation.command("recovery", adding=decisions))
+
+
+def _restore_without(run: BaseRun, failed_hosts: Sequence[Problem]) -> NextStep:
+    """Return how to bring the cluster back if only these hosts have member data. `--lost` alone would be refused."""
+    decisions = add_decisions(UNDECIDED, failed_hosts)
+    hosts = HostNames(run.inventory.all_names).shorten(", ".join(decisions.lost))
+    resume = f"No other host has member data now. If you can, bring {hosts} up with its data, and rerun."
+    with suppress(OSError):  # The plan below also lists the backups on the hosts.
+        if list_archives([run.copies.final]):
+            restore = "Otherwise keep it off, and restore this run's backup. Any later writes are then lost:"
+            backup = str(run.copies.final)
+            command = invocation.command(
+                "recovery", restore=backup, adding=decisions, needs_key=run.copies.is_encrypted
+            )
+            return NextStep(lines(resume, restore), command)
+    search = "Otherwise keep it off, and list the backups that can be restored:"
+    return NextStep(lines(resume, search), invocation.plain("plan", decisions))
 
 
 def _end_drill(ended: Ended, advice: Sequence[str]) -> NextStep:

@@ -7,6 +7,7 @@ import pytest
 from requorum.audit.journal.records import StepBegan
 from requorum.common import invocation
 from requorum.common.decisions import Decisions
+from requorum.common.fetched import CopyPlaces
 from requorum.common.request import Request
 from requorum.hosts.diagnosis.marker import member_lines
 from requorum.hosts.diagnosis.preflight.hosts import check_backup_space
@@ -152,6 +153,21 @@ def test_the_next_step_of_a_failed_drill_brings_the_cluster_back(examine, monkey
     run = examine(leader(), follower(1), follower(2), mode="recovery")
     run.request = replace(run.request, drill=True)
     assert end(run, monkeypatch, *hosts).next_command == f"requorum {arguments}"
+
+
+@pytest.mark.parametrize("has_backup", [True, False])
+def test_a_restore_is_advised_if_the_survivor_dies_with_the_only_data(examine, monkeypatch, tmp_path, has_backup):
+    run = examine(leader(), follower(1), follower(2), mode="recovery")
+    run.request = replace(run.request, drill=True)
+    copies = tmp_path / "copies"
+    copies.mkdir()
+    run.places = CopyPlaces(copies, copies, is_encrypted=False)
+    expected = f"requorum plan -i prod.yaml --lost {name(0)}"
+    if has_backup:
+        (copies / f"{name(0)}-data.tar.gz").touch()
+        expected = f"requorum recover -i prod.yaml --restore {copies} --lost {name(0)}"
+    joiners = [replace(emptied(n), marker=follower(n, before_force=False).marker) for n in (1, 2)]
+    assert end(run, monkeypatch, unreachable(0), *joiners).next_command == expected
 
 
 @pytest.mark.parametrize(("step", "advises_abort"), [("test_fence", True), ("test_force_new_cluster", False)])
