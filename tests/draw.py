@@ -10,7 +10,7 @@ import shlex
 
 import pytest
 
-TURN = 6
+TURN = 7
 """Increase it by one for each issue, and run the draw before you submit."""
 TURNS = 16
 """It is chosen so that all of CI takes about 45 minutes."""
