@@ -29,6 +29,8 @@ Kind = Literal["member", "database", "snapshot", "backup"]
 _SETTLE_SECONDS = 0.1
 """A file that was written more recently is watched for this long, because its copy may be unfinished."""
 _MAX_REASONS = 5
+_SAVED_DATA = re.compile(r"(.+)-data(\.tar\.gz(\.zst\.age)?)")
+"""The name of the archive in which a run saves a host's whole data directory."""
 
 
 @dataclass(frozen=True)
@@ -65,15 +67,19 @@ class Input:
 
 
 @contextmanager
-def open_inputs(paths: Sequence[Path], identities: Sequence[Path] = ()) -> Iterator[list[Input]]:
+def open_inputs(
+    paths: Sequence[Path], identities: Sequence[Path] = (), *, with_old_copies: bool = True
+) -> Iterator[list[Input]]:
     """Yield each member and snapshot in the paths once, and remove the temporary copies afterwards.
 
     `identities` are the files with private keys. Raises SnapshotError, also if no path has any data.
+    Without `with_old_copies`, a data directory that a run has saved stands only for the files that etcd used.
     """
     with closing(ExitStack()) as cleanup:  # `temp_directory` must not take the caller's OSError for a full disk
         directory, numbers = cache(lambda: _make_directory(cleanup)), count()
+        search = Search(identities, lambda: directory() / str(next(numbers)))
         try:
-            inputs = _collect(list(map(_locate, paths)), Search(identities, lambda: directory() / str(next(numbers))))
+            inputs = _collect(list(map(_locate, paths)), search, with_old_copies=with_old_copies)
         except OSError as error:
             raise _no_space(error.strerror) from None
         yield inputs
@@ -123,12 +129,17 @@ class _Group:
         return "backup" if database.is_backup else "snapshot" if is_snapshot else "database"
 
 
-def _collect(paths: Sequence[Path], search: Search) -> list[Input]:
+def _collect(paths: Sequence[Path], search: Search, *, with_old_copies: bool) -> list[Input]:
     files = [file for path in paths for file in _find(path, search)]
     if not files:
         code = "snapshot-not-a-database" if paths[0].is_file() else "snapshot-not-found"
         raise refusal(code, " ".join(search.left_out[: _MAX_REASONS + 1]))
-    groups = _without_duplicates(_group(files))
+    groups = _group(files)
+    if not with_old_copies:
+        for old in _find_old_copies(groups):
+            groups.remove(old)
+            search.left_out.append(f"{old.place} is not the data that etcd used. To read it, unpack the archive.")
+    groups = _without_duplicates(groups)
     _join_separate_wals(groups)
     inputs = [_as_input(group, search) for group in groups]
     now = time.time()
@@ -202,6 +213,25 @@ def _group(files: list[File]) -> list[_Group]:
             raise refusal("snapshot-not-found", summary, "Put each copy into a directory of its own.")
         group.files.setdefault(file.name, file)
     return list(groups.values())
+
+
+def _find_old_copies(groups: list[_Group]) -> list[_Group]:
+    """Return the other data, such as `member.bak`, in each saved data directory that has a `member` at its top."""
+    old_copies = []
+    for member in groups:
+        archive = member.place.parent
+        saved = _SAVED_DATA.fullmatch(archive.name)
+        if member.place.name != "member" or not saved:
+            continue
+        wal_archive = archive.with_name(f"{saved[1]}-wal{saved[2]}")
+        for group in groups:
+            is_saved_with_member = group.place.is_relative_to(archive) or group.place.is_relative_to(wal_archive)
+            if group is member or group in old_copies or not is_saved_with_member:
+                continue
+            if not member.segments and len(group.segments) == len(group.files):
+                continue  # This may be the member's separate WAL.
+            old_copies.append(group)
+    return old_copies
 
 
 def _without_duplicates(groups: list[_Group]) -> list[_Group]:

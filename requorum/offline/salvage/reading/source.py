@@ -63,7 +63,7 @@ class Source:
 @contextmanager
 def open_source(path: Path, identities: Sequence[Path]) -> Iterator[Source]:
     """Yield the newest data in a path. Raises SnapshotError, LocalDiskFullError and OSError."""
-    with open_inputs([path], identities) as inputs, closing(ExitStack()) as files:
+    with open_inputs([path], identities, with_old_copies=False) as inputs, closing(ExitStack()) as files:
         for given in inputs:  # also after an error, which a changing file explains better
             files.callback(given.require_unchanged)
         histories = Histories([inspect_input(given, files) for given in inputs])
@@ -120,20 +120,22 @@ def open_remains(path: Path) -> Iterator[Source]:
         try:
             source = files.enter_context(open_source(path, ()))
         except SnapshotError:
-            inputs = files.enter_context(open_inputs([path], ()))
-            newest = max((inspect_input(given, files) for given in inputs), key=lambda member: member.last)
-            if not newest.stretches:
-                raise
+            inputs = files.enter_context(open_inputs([path], (), with_old_copies=False))
+            copies = [inspect_input(given, files) for given in inputs]
+            with_wal = [copy for copy in copies if copy.stretches]
+            if len(with_wal) != 1:
+                raise  # Of several WALs, the one with the highest index need not be the one that etcd used.
+            [member] = with_wal
             source = Source(
-                label=newest.source.label,
-                cluster_id=newest.cluster_id,
-                member_id=newest.member_id,
-                term=newest.last[0],
+                label=member.source.label,
+                cluster_id=member.cluster_id,
+                member_id=member.member_id,
+                term=member.last[0],
                 version="",
                 inputs=inputs,
                 advice=_advice_for(path, ""),
-                commit=newest.stretches[-1].commit,
-                entries=Stretch(tuple(part for stretch in newest.stretches for part in stretch.parts)),
+                commit=member.stretches[-1].commit,
+                entries=Stretch(tuple(part for stretch in member.stretches for part in stretch.parts)),
                 has_only_wal=True,
             )
         yield source

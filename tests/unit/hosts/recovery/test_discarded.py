@@ -191,6 +191,54 @@ def test_the_last_write_in_a_separate_wal_is_listed_and_can_be_read(run: Run, tm
     assert b"/last\nhunter4\n" in paste(record.command)
 
 
+def write_member(directory: Path, wal_directory: Path, term: int, last_key: bytes) -> None:
+    """Write a member's empty database, and a WAL with one write."""
+    database(directory / "snap/db", {})
+    wal = Writer()
+    wal.snapshot(0, 0)
+    wal.entry(1, term)
+    wal.entry(2, term, text_field(4, text_field(1, last_key) + text_field(2, b"v")) + text_field(100, field(1, 7)))
+    wal.state(term, commit=2)
+    wal_directory.mkdir(parents=True, exist_ok=True)
+    (wal_directory / FIRST).write_bytes(wal.content + bytes(4096))
+
+
+def save_directories(run: Run, directory: Path) -> None:
+    """Save each subdirectory, such as `a-data`, as a run saves a host's data."""
+    for saved in directory.iterdir():
+        with tarfile.open(run.backup_folder / f"{saved.name}.tar.gz", "w:gz") as archive:
+            archive.add(saved, ".")
+        run.journal.add(BackupVerified("", saved.name[0], "", f"backup/{saved.name}.tar.gz", "", ""))
+    run.diagnosis = HostDiagnosis(Verdict.LOST, (), survivor="b")
+
+
+@pytest.mark.parametrize("wal", ["data/member/wal", "data/wal", "wal"])
+@pytest.mark.parametrize("old", ["member.bak", "old/member"])
+def test_old_data_inside_a_data_directory_is_not_compared(run: Run, tmp_path: Path, wal: str, old: str) -> None:
+    hosts = tmp_path / "hosts"
+    write_member(hosts / "a-data/member", hosts / f"a-{wal}", 2, b"/lone-last")
+    write_member(hosts / "b-data/member", hosts / f"b-{wal}", 3, b"/kept-last")
+    for copy in (hosts / "a-data" / old, hosts / "b-data" / old):
+        write_member(copy, copy / "wal", 9, b"/old-last")
+    save_directories(run, hosts)
+    list_discarded(run, ["a"], HostData(run))
+    [record] = recorded(run, KeysDiscarded)
+    assert (record.only, record.doubt) == (("/lone-last",), "")
+    assert paste(record.command) == b"/lone-last\nv\n"
+
+
+def test_no_wal_is_guessed_among_several_histories(run: Run, tmp_path: Path) -> None:
+    hosts = tmp_path / "hosts"
+    write_member(hosts / "a-data/one", hosts / "a-data/one/wal", 2, b"/last")
+    write_member(hosts / "a-data/two", hosts / "a-data/two/wal", 9, b"/same")
+    write_member(hosts / "b-data/member", hosts / "b-data/member/wal", 9, b"/same")
+    save_directories(run, hosts)
+    list_discarded(run, ["a"], HostData(run))
+    [note] = recorded(run, Noted)
+    assert "has no list of discarded keys" in note.text
+    assert "different clusters or histories" in note.text
+
+
 def test_the_writes_of_a_wal_without_its_database_are_listed(run: Run, tmp_path: Path) -> None:
     wal = Writer()
     puts = ((b"/same", b"1"), (b"/changed", b"2"), (b"/deleted", b"3"), (b"/last", b"4"))
