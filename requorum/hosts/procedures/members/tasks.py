@@ -1,6 +1,7 @@
 """Say what is left to the operator when hosts leave the cluster: their keys, their data, and the clients that list them."""
 
 from collections.abc import Collection, Iterable, Iterator
+from pathlib import PurePosixPath
 
 from requorum.common.parsing.urls import THIS_MACHINE, host_of
 from requorum.common.wording import command, lines
@@ -8,6 +9,7 @@ from requorum.etcd.tls.certificates import OUTGOING, PAIRS
 from requorum.hosts.clients.kubernetes.facts import ControlPlaneHost
 from requorum.hosts.diagnosis.endpoints import HostAddresses, host_addresses, uses_own_member
 from requorum.hosts.facts.host import HostFacts
+from requorum.hosts.facts.pki import ca
 from requorum.hosts.launchers.containers.pod_profile import KUBEADM
 from requorum.hosts.procedures.members.ca_keys import find_leaving_keys, list_etcd_keys
 from requorum.hosts.recovery.roles import Role
@@ -74,18 +76,47 @@ def _advise_wipe(facts: HostFacts, backup_directory: str, known: HostAddresses) 
     keys = [key.path for key in list_etcd_keys(facts)]
     for pair in (*PAIRS.values(), *OUTGOING.values()):
         if file := facts.certificates.file(pair.key):
-            keys.append(file.path)
+            keys += [file.path, file.target or file.path]
+    directories = []
+    if ca.KEY in keys:
+        # openshift-ansible keeps the keys of all members in generated_certs, beside the CA's directory.
+        directories.append(PurePosixPath(ca.FOLDER).parent)
     plane = ControlPlaneHost.of(facts)
     if plane and uses_own_member(facts.name, plane, known):
         # The control plane has ended with its member. Its kubeconfigs have keys too.
-        home = KUBEADM.aside_directory
-        keys = [home, *(path for path in (*keys, *plane.ca_keys) if not path.startswith(f"{home}/"))]
+        directories.append(PurePosixPath(KUBEADM.aside_directory))
+        keys += plane.ca_keys
 
     places = [command(f"data:    {', '.join(data)}")]
-    if keys:
-        places.append(command(f"keys:    {', '.join(dict.fromkeys(keys))}"))
+    places += _describe_keys(map(PurePosixPath, keys), directories, backup_directory)
     if not facts.machine.backup_remote:  # A share outlasts the host, and may have the backups of others.
         places.append(command(f"backups: Requorum's copies in {backup_directory}"))
     # Some fences are in the data directory. Without one, etcd could bootstrap an empty cluster at the old endpoint.
     advice = "Before you dispose of the host or reuse it, uninstall etcd, save any backup you need, and wipe these:"
     return lines(f"{facts.name}: {advice}", *places)
+
+
+def _describe_keys(keys: Iterable[PurePosixPath], directories: Iterable[PurePosixPath], backups: str) -> list[str]:
+    """Return the lines that cover these keys and directories, and the keys of other members that may lie beside them."""
+    paths = list(directories)
+    general_directories = {}
+    for key in keys:
+        if "etcd" in key.parent.parts and not PurePosixPath(backups).is_relative_to(key.parent):
+            paths.append(key.parent)
+        else:
+            # A directory such as /etc/ssl has files that must stay.
+            paths.append(key)
+            general_directories[key] = key.parent
+
+    outermost = []
+    for path in dict.fromkeys(paths):
+        if not any(parent in paths for parent in path.parents):
+            outermost.append(path)
+    to_search = [str(directory) for key, directory in general_directories.items() if key in outermost]
+
+    places = []
+    if outermost:
+        places.append(command(f"keys:    {', '.join(map(str, outermost))}"))
+    if to_search:
+        places.append(command(f"         and any other key of this cluster in {', '.join(dict.fromkeys(to_search))}"))
+    return places

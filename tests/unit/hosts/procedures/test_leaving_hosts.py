@@ -4,6 +4,7 @@ from dataclasses import replace
 
 import pytest
 
+from requorum.etcd.tls.certificates import CertificateFile, Certificates
 from requorum.hosts.diagnosis.marker import member_lines
 from requorum.hosts.facts.marker import Decided
 from requorum.hosts.facts.pki import ca
@@ -11,6 +12,7 @@ from requorum.hosts.facts.pki.ca import Ca, CaKey
 from requorum.hosts.operations.marker import marker_for
 from requorum.hosts.procedures.members.ca_keys import find_leaving_keys
 from requorum.hosts.procedures.members.procedure import ChangeMembers
+from requorum.hosts.procedures.members.tasks import _advise_wipe
 from requorum.hosts.recovery.fixtures.cluster import Cluster
 from requorum.internal import host_state
 from requorum.run.diagnosis import RepairWork
@@ -135,5 +137,24 @@ def test_a_task_says_what_to_wipe(examine, share, has_backups):
     run = examine(retired, with_keys(HEALTHY[1], KEY), HEALTHY[2], retire=names(0))
     heading, *places = list_tasks(run)[-1].splitlines()
     assert heading.startswith(f"{name(0)}: ")
-    assert places[:2] == ["  data:    /var/lib/etcd", f"  keys:    {ca.KEY}"]
+    assert places[:2] == ["  data:    /var/lib/etcd", "  keys:    /etc/etcd"]
     assert places[2:] == [f"  backups: Requorum's copies in {run.inventory.backup.directory}"] * has_backups
+
+
+@pytest.mark.parametrize(
+    ("key", "target", "wiped", "searched"),
+    [
+        pytest.param("/etc/etcd/peer.key", "", "/etc/etcd", "", id="openshift-ansible"),
+        pytest.param("/etc/ssl/etcd/ssl/member-a-key.pem", "", "/etc/ssl/etcd/ssl", "", id="Kubespray"),
+        pytest.param("/etc/ssl/etcd.key", "", "/etc/ssl/etcd.key", "/etc/ssl", id="general directory"),
+        pytest.param("/etc/etcd/a.key", "/etc/a.key", "/etc/etcd, /etc/a.key", "/etc", id="link"),
+        pytest.param("/srv/etcd/a.key", "", "/srv/etcd/a.key", "/srv/etcd", id="above the backups"),
+    ],
+)
+def test_the_wipe_covers_the_keys_beside_the_configured_ones(key, target, wiped, searched):
+    file = CertificateFile("peer-key-file", key, readable=True, pem=b"", target=target)
+    retired = replace(HEALTHY[0], certificates=Certificates((file,)))
+    expected = [f"  keys:    {wiped}"]
+    if searched:
+        expected.append(f"           and any other key of this cluster in {searched}")
+    assert _advise_wipe(retired, "/srv/etcd/backups", {}).splitlines()[2:-1] == expected
