@@ -1,7 +1,7 @@
 """Compare the data that etcd uses with the other data on its host or volume. No I/O.
 
 Invariant: that etcd runs on some data does not make it the right data. The operator decides if other data of the same
-cluster has more writes, or if it names further members that are still running.
+cluster has more writes, or if it names further members that may still have the rest of its history.
 """
 
 from collections.abc import Collection, Sequence
@@ -43,6 +43,8 @@ class OtherMembers:
     members: tuple[DbMember, ...]
     listening: tuple[str, ...] = ()
     """Those of their peer URLs that accept connections, although their hosts were not surveyed."""
+    cut_off: tuple[DbMember, ...] = ()
+    """Those that were not surveyed, and that a single member lacks although it has never removed them."""
 
     @property
     def peer_urls(self) -> list[str]:
@@ -84,18 +86,18 @@ def mark_unwanted_command(folders: Sequence[str]) -> str:
 
 
 def ask_about_other_members(host: str, address: str, others: OtherMembers, revision: int) -> Problem:
-    """Return the refusal to adopt a cluster while the other members of its host's earlier cluster are running.
+    """Return the refusal to adopt a cluster while the other members of its host's earlier cluster were not surveyed.
 
     `address` is that of the host, and `revision` that of the data that etcd uses.
     """
-    summary = (
-        f"etcd has revision {revision} here, but it may not be your cluster. {others.describe()} "
-        f"This cluster lacks them, and something is listening at {', '.join(others.listening)}."
-    )
+    finding = "This cluster has never removed them, so they may have newer data."
+    if others.listening:
+        finding = f"This cluster lacks them, and something is listening at {', '.join(others.listening)}."
+    summary = f"etcd has revision {revision} here, but it may not be your cluster. {others.describe()} {finding}"
     remedy = lines(
         "Keep all data. Make those hosts reachable in the inventory, so that a plan can compare the two clusters.",
         "This writes such an inventory, if you add your SSH options:",
         command(invocation.subcommand(sh(t"init --from-host {address} -o all-members.yaml"))),
-        f"Only if they no longer belong to this cluster, run `{mark_unwanted_command([others.folder])}` on {host}.",
+        f"Only if they are gone or no longer belong to this cluster, run `{mark_unwanted_command([others.folder])}` on {host}.",
     )
-    return Problem("other-members-running", host, summary, remedy)
+    return Problem("other-members-found", host, summary, remedy)

@@ -224,7 +224,8 @@ def find_members(facts: HostFacts) -> Membership:
     known = [*peers, Peer(conf.name, _hosts(conf.peer_urls))]
     unlisted = [peer for peer in initial if not any(_is_same(peer, p) or peer.name == p.name for p in known)]
     unlisted = _add_members_of_other_data(unlisted, known, facts.other_members)
-    notes += [problem.headline for problem in find_outweighing_data([facts])]
+    if not facts.other_members:  # Otherwise those members may have the writes, and the note about them says more.
+        notes += [problem.headline for problem in find_outweighing_data([facts])]
     comments: tuple[str, ...] = ()
     if facts.advisor.implies_control_plane:
         comments = (_OTHER_API_SERVERS,)

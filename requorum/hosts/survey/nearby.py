@@ -9,7 +9,7 @@ from pathlib import PurePosixPath
 from urllib.parse import urlsplit
 
 from requorum.common.parsing.urls import host_of
-from requorum.etcd.storage.backend import Db, read_db
+from requorum.etcd.storage.backend import Db, DbMember, read_db
 from requorum.etcd.storage.data_dir import DataDir
 from requorum.etcd.storage.errors import DataError
 from requorum.etcd.storage.requests import key_text
@@ -95,10 +95,22 @@ def _find_other_members(
         others = OtherMembers(copy.folder, further)
         unsurveyed = [url for url in others.peer_urls if host_of(url) not in surveyed]
         listening = ports.probe(remote, unsurveyed)
-        # A copy from before a shrink names members too, but they have stopped, and it has no write of its own.
-        if listening or (further and copy.extra):
-            other_members.append(replace(others, listening=listening))
+        # A copy from before a shrink names members too, but those were removed, and it has no write of its own.
+        cut_off: list[DbMember] = []
+        if unsurveyed and len(facts.known_members) == 1:
+            removed = _read_removed(remote, facts)
+            for member in further:
+                if member.id not in removed and surveyed.isdisjoint(map(host_of, member.peer_urls)):
+                    cut_off.append(member)
+        if listening or cut_off or (further and copy.extra):
+            other_members.append(replace(others, listening=listening, cut_off=tuple(cut_off)))
     return tuple(other_members)
+
+
+def _read_removed(remote: Remote, facts: HostFacts) -> tuple[int, ...]:
+    """Return the IDs of the members that a member's cluster is known to have removed."""
+    db = _read_db(remote, facts.conf.snap_dir)
+    return db.removed if isinstance(db, Db) else ()
 
 
 def read_leftover_data(

@@ -11,6 +11,7 @@ from requorum.common.parsing.urls import THIS_MACHINE, host_of
 from requorum.common.problems import Problem
 from requorum.common.shell import sh
 from requorum.common.wording import command, lines
+from requorum.etcd.storage.backend import DbMember
 from requorum.hosts.diagnosis.assessment.origins import is_empty_control_plane, revision_of
 from requorum.hosts.diagnosis.hazards.misplaced_data import (
     OTHER_VOLUME,
@@ -19,23 +20,33 @@ from requorum.hosts.diagnosis.hazards.misplaced_data import (
     is_own_copy,
     outweighs,
 )
+from requorum.hosts.diagnosis.unreachable import Survey, expected_host
 from requorum.hosts.diagnosis.wording import names_of
 from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.facts.machine.nearby_data import NearbyData
 from requorum.hosts.facts.machine.system import COPY_PREFIX
 from requorum.inventory import Inventory
 from requorum.run.other_data import ask_about_other_members, mark_unwanted_command
+from requorum.run.unknown import UnreachableHost
 
 
-def find_other_members(hosts: Iterable[HostFacts], inventory: Inventory) -> list[Problem]:
-    """Return the hosts whose other data names members that are running, and that were not surveyed."""
+def find_other_members(hosts: Iterable[HostFacts], inventory: Inventory, survey: Survey) -> list[Problem]:
+    """Return the hosts whose other data names members that may have the real cluster, and that were not surveyed."""
     problems = []
     for facts in hosts:
         address = inventory.host(facts.name).address
         for others in facts.other_members:
-            if others.listening:
+            if others.listening or any(_may_have_data(member, inventory, survey) for member in others.cut_off):
                 problems.append(ask_about_other_members(facts.name, address, others, revision_of(facts)))
     return problems
+
+
+def _may_have_data(member: DbMember, inventory: Inventory, survey: Survey) -> bool:
+    """Return whether a member's host was neither inspected nor declared lost."""
+    host = expected_host(member, inventory)
+    if not host:
+        return True
+    return isinstance(survey[host], UnreachableHost) and not inventory.consent.is_lost(host)
 
 
 def find_outweighing_data(hosts: Sequence[HostFacts]) -> list[Problem]:

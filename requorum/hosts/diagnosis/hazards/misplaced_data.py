@@ -9,6 +9,7 @@ from requorum.common.decisions import Decisions
 from requorum.common.problems import REBUILD, Evidence, Problem
 from requorum.common.text import name_some, plural
 from requorum.common.wording import command, lines, rerun_with
+from requorum.etcd.bump import MARGIN
 from requorum.etcd.storage.data_dir import DataDir
 from requorum.hosts.diagnosis.advice import advise_edit, advise_stop
 from requorum.hosts.diagnosis.hazards.deleted_data import check_can_be_ended
@@ -132,7 +133,9 @@ def describe_extra_writes(copy: NearbyData, *, with_keys: bool = False) -> str:
         subject = f"The database in {copy.folder} is unreadable, but its WAL"
     else:
         subject = f"{copy.folder} (revision {copy.data.revision})"
-    text = f"{subject} has up to {plural(extra.count, 'write')} that no member has"
+    # The count comes from the revisions, which say nothing about it across a bump.
+    writes = "writes" if extra.count >= MARGIN else f"up to {plural(extra.count, 'write')}"
+    text = f"{subject} has {writes} that no member has"
     if with_keys and extra.keys:
         text += f" (keys: {name_some(extra.keys, total=len(extra.keys) + extra.more_keys)})"
     return f"{text}."

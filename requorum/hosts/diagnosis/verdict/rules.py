@@ -225,9 +225,9 @@ def empty_control_plane(hosts: Hosts) -> list[Problem]:
     return [*nearby, *problems, *connection_problems(hosts.survey)]
 
 
-def other_members_running(hosts: Hosts) -> list[Problem]:
-    """Refuse to adopt a cluster while other data on its hosts names members that run, and were not surveyed."""
-    return left_behind.find_other_members(hosts.current, hosts.inventory)
+def other_members_found(hosts: Hosts) -> list[Problem]:
+    """Refuse to adopt a cluster while other data on its hosts names further members that were not surveyed."""
+    return left_behind.find_other_members(hosts.current, hosts.inventory, hosts.survey)
 
 
 def data_left_behind(hosts: Hosts) -> list[Problem]:
@@ -739,7 +739,7 @@ BEFORE_ASSESSMENT: Sequence[Rule[Surveyed]] = (
 
 EVERY_CLUSTER: Sequence[Rule[Hosts]] = (
     damaged_member_ahead,  # before any rule whose remedy declares that host lost
-    other_members_running,  # before any rule whose remedy ignores those members
+    other_members_found,  # before any rule whose remedy ignores those members
     empty_control_plane,
     fenced_by_unknown_recovery,
     earlier_survivor_lost,

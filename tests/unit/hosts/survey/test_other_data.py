@@ -1,20 +1,23 @@
 """A member runs alone, and its host has the data of a cluster of three. That data was written by a real etcd."""
 
+import json
 from dataclasses import replace
 from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
 
+from requorum.hosts.diagnosis.hazards.left_behind import find_other_members
 from requorum.hosts.diagnosis.verdict.diagnose import diagnose
 from requorum.hosts.facts.host import HostFacts
 from requorum.hosts.launchers.facts.container_data import DataInContainerError, Unmounted, data_in_unit
 from requorum.hosts.launchers.facts.discovery import Discovered
+from requorum.hosts.survey import nearby
 from requorum.hosts.survey.discovery.container_data import compare_with_host
 from requorum.hosts.survey.nearby import has_data_to_compare, read_nearby_data
 from requorum.k3s.other_members import find_running_members
 from requorum.remote.probes import ports
-from tests.unit.builders import conf, healthy, inventory, member, name, survey
+from tests.unit.builders import conf, healthy, inventory, member, name, survey, unreachable
 from tests.unit.local_shell import LocalShell
 from tests.unit.safeguards.situation import Data
 
@@ -50,17 +53,36 @@ def test_it_is_not_adopted_while_the_other_members_run(tmp_path, monkeypatch, ow
     let_listen(monkeypatch, RUNNING_URL)
     facts = survey_lone_member(tmp_path, Data(own), Data("behind"), field)
     [problem] = diagnose(inventory(1), survey(facts)).problems
-    assert problem.code == "other-members-running"
+    assert problem.code == "other-members-found"
     assert f"{tmp_path}/old/member also names members at etcd-1.peers, etcd-2.peers." in problem.summary
     assert f"listening at {RUNNING_URL}." in problem.summary
 
 
-@pytest.mark.parametrize(("own", "is_named"), [("other-history", True), ("current", False)], ids=["restore", "shrink"])
-def test_members_that_are_gone_are_no_reason_to_refuse(tmp_path, monkeypatch, own: str, is_named: bool) -> None:
+@pytest.mark.parametrize("own", ["other-history", "current"], ids=["with writes of its own", "with every write"])
+def test_it_is_not_adopted_while_the_other_members_are_stopped(tmp_path, monkeypatch, own: str) -> None:
     let_listen(monkeypatch)
-    diagnosis = diagnose(inventory(1), survey(survey_lone_member(tmp_path, Data(own), Data("behind"))))
-    assert diagnosis.problems == ()
-    assert any("etcd-1.peers" in line for line in diagnosis.proof) == is_named
+    [problem] = diagnose(inventory(1), survey(survey_lone_member(tmp_path, Data(own), Data("behind")))).problems
+    assert problem.code == "other-members-found"
+    assert "etcd-1.peers, etcd-2.peers. This cluster has never removed them" in problem.summary
+
+
+def test_members_that_a_shrink_has_removed_are_no_reason_to_refuse(tmp_path, monkeypatch) -> None:
+    let_listen(monkeypatch)
+    listed = json.loads(Data("current").answer("etcd-0", "members"))["members"]
+    monkeypatch.setattr(nearby, "_read_removed", lambda *_: tuple(entry["ID"] for entry in listed))
+    facts = survey_lone_member(tmp_path, Data("current"), Data("behind"))
+    assert (facts.other_members, diagnose(inventory(1), survey(facts)).problems) == ((), ())
+
+
+@pytest.mark.parametrize(("lost", "is_refused"), [((1, 2), False), ((1,), True)])
+def test_hosts_that_are_declared_lost_are_no_reason_to_refuse(tmp_path, monkeypatch, lost, is_refused) -> None:
+    let_listen(monkeypatch)
+    facts = survey_lone_member(tmp_path, Data("current"), Data("behind"))
+    using = inventory(lost=lost)
+    hosts = tuple(replace(host, address=f"etcd-{n}.peers") for n, host in enumerate(using.etcd.hosts))
+    using = replace(using, etcd=replace(using.etcd, hosts=hosts))
+    problems = find_other_members([facts], using, survey(facts, unreachable(1), unreachable(2)))
+    assert bool(problems) == is_refused
 
 
 @pytest.mark.parametrize(
