@@ -125,6 +125,11 @@ class Judge:
         except RefusalError as refusal:
             raise RefusalError(self._add_lost_servers(refusal.problems)) from None
         refuse_if(self._check_other_members())
+        if kept.newest:
+            discarded = _list_answering(chain.from_iterable(copy.servers for copy in kept.discarded))
+            survivor = kept.newest.server.name
+            consent = self.inventory.consent
+            refuse_if(check_force_requested(discarded, survivor, consent, still_serving=len(kept.serving)))
         # Under the CORRUPT alarm, the members' keys may differ, and no start clears it.
         if kept.needs_salvage or self._list_alarms(CORRUPT):
             return self._restore()
@@ -495,7 +500,8 @@ class Judge:
         newest = self._kept.newest or next((copy for copy in self.copies.members if copy.is_serving), None)
         if newest is None:
             raise self._refuse_without_data()
-        refuse_if(check_force_requested(self._list_answering(), newest.server.name, self.inventory.consent))
+        answering = _list_answering(self.survey.servers.values())
+        refuse_if(check_force_requested(answering, newest.server.name, self.inventory.consent))
         try:
             salvage = restoring.predict_salvage(self.copies, newest, bumps=self._bumps)
         except SnapshotError as error:
@@ -535,11 +541,6 @@ class Judge:
             meaning = "The cluster is to be restored from the servers' files."
         diagnosis = Diagnosis(self.verdict, (), meaning=meaning, possible_loss=loss, down=not self.survey.groups)
         return diagnosis.with_plan(work)
-
-    def _list_answering(self) -> list[ServingMember]:
-        """Return the servers that serve, with whichever data. An empty store has revision 1."""
-        serving = [server for server in self.survey.servers.values() if server.is_serving]
-        return [ServingMember(server.name, server.api.status, is_blank=server.revision == 1) for server in serving]
 
     def _refuse_without_data(self) -> RefusalError:
         return RefusalError([*self._faults.values(), findings.describe_no_data(self.survey)])
@@ -602,3 +603,13 @@ class Judge:
     def _bumps(self) -> bool:
         """The revision is bumped unless the inventory turns that off. The plan that restores a file cannot rule out a loss."""
         return self.inventory.etcd.bump_revision is not False
+
+
+def _list_answering(servers: Iterable[Server]) -> list[ServingMember]:
+    """Return those of the servers that serve, with whichever data."""
+    answering = []
+    for server in servers:
+        if server.is_serving and server.api.members:
+            is_blank = server.revision == 1  # An empty store has revision 1.
+            answering.append(ServingMember(server.name, server.api.status, is_blank, len(server.api.members.members)))
+    return answering

@@ -1,7 +1,7 @@
 """Keep a run from stopping a cluster that takes writes.
 
-Invariant: a new run forces or rebuilds such a cluster only if a flag asks for that. The members' answers decide whether
-it takes writes. Whatever their WALs seem to show, a wrong reading of them can then cause a refusal, but no outage.
+Invariant: a new run replaces such a cluster by a new or a smaller one only if a flag asks for that. The members' answers
+decide whether it takes writes. Whatever their WALs seem to show, a wrong reading can then cause a refusal, but no outage.
 """
 
 from collections.abc import Iterable
@@ -22,29 +22,43 @@ class ServingMember:
     status: Status | None
     is_blank: bool
     """No user has ever written to its cluster."""
+    cluster_size: int
+    """How many members it lists."""
 
 
 def check_force_requested(
-    serving: Iterable[ServingMember], survivor: str, consent: Consent, *, reason: str = "", alternative: str = ""
+    stopped: Iterable[ServingMember],
+    survivor: str,
+    consent: Consent,
+    *,
+    still_serving: int = 0,
+    reason: str = "",
+    alternative: str = "",
 ) -> list[Problem]:
-    """Return a refusal if a new cluster would replace one that takes writes, and no flag asks for that.
+    """Return a refusal if a plan stops a cluster that takes writes, and no flag asks for that.
 
     Args:
-        survivor: The host or pod whose data the new cluster would have.
-        reason: Why a new cluster is the better choice, if it is not that the survivor has other data.
+        stopped: The serving members that the plan stops.
+        survivor: The host or pod whose data is kept.
+        still_serving: How many members with that data serve throughout. A forced start leaves none.
+        reason: Why the plan stops it, and what is lost then.
         alternative: How to keep the running cluster instead.
     """
     if consent.allows(LossKind.SERVING_CLUSTER):
         return []
-    writable = [member.name for member in serving if _takes_writes(member)]
+    writable = []
+    for member in stopped:
+        # A member that has split off from the kept cluster is only replaced.
+        if member.cluster_size > still_serving and _takes_writes(member):
+            writable.append(member.name)
     if not writable:
         return []
     flags = flags_for(LossKind.SERVING_CLUSTER, survivor)
     summary = lines(
         f"etcd takes writes on {', '.join(writable)}, so it is stopped only if you ask for that.",
-        reason or f"Only a new cluster can continue with the data of {survivor}.",
+        reason or f"That cluster has to end if the data of {survivor} is to be kept.",
     )
-    remedy = lines(f"To stop etcd and start a new cluster from {survivor}, {rerun_with(flags)}.", alternative)
+    remedy = lines(f"To stop it and continue with the data of {survivor}, {rerun_with(flags)}.", alternative)
     return [Problem("force-not-requested", "", summary, remedy, flags, Evidence.CONFLICTING_DATA)]
 
 

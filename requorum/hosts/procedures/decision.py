@@ -10,7 +10,7 @@ The diagnosis passes through these stages. Each may refuse, and may otherwise ch
     2. `Procedure.diagnose`           Each repair adds its work, which usually turns `healthy` into `unfinished`.
                                       The certificates' repair can also lift a refusal and choose another survivor.
                                       The recovery can put back the survivor of an approved plan.
-    3. The guard, the loss and        A force of a cluster that takes writes becomes `unproven`, unless a flag asks for it.
+    3. The guard, the loss and        A plan that stops a cluster which takes writes needs a flag, or becomes `unproven`.
        client hosts                   The loss is completed, and the kept data is compared with the newest backup.
                                       A client host can make the verdict `unfinished` or `unproven`.
 

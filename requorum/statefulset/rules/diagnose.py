@@ -121,8 +121,12 @@ def _plan(survey: Survey, decisions: Decisions, inspector: Inspector, run: str) 
 
 
 def _list_serving(survey: Survey) -> list[ServingMember]:
-    # An empty store has revision 1.
-    return [ServingMember(replica.name, replica.status, is_blank=replica.revision == 1) for replica in survey.serving]
+    serving = []
+    for replica in survey.serving:
+        is_blank = replica.revision == 1  # An empty store has revision 1.
+        members = replica.members or survey.members
+        serving.append(ServingMember(replica.name, replica.status, is_blank, len(members.members)))
+    return serving
 
 
 def _check_lost_stay_stopped(work: Work, decisions: Decisions, mode: Mode) -> list[Problem]:

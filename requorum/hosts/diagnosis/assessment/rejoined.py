@@ -35,10 +35,7 @@ class RejoinedVoters:
 
     @property
     def description(self) -> str:
-        return (
-            f"{names_of(self.hosts)} lost its data, rejoined under its old ID and elected {self.survivor.name}, "
-            "which may have lagged."
-        )
+        return f"{names_of(self.hosts)} rejoined without data and elected {self.survivor.name}, which may have lagged."
 
     @property
     def loss_without_bump(self) -> str:
