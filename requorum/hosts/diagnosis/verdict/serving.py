@@ -36,7 +36,7 @@ def spare_serving_cluster(diagnosis: HostDiagnosis, reached: Sequence[HostFacts]
         elif facts.name not in discarded_earlier:
             stopped.append(ServingMember(facts.name, facts.api.status, is_blank(facts), len(facts.known_members)))
 
-    reason = diagnosis.possible_loss.other_histories
+    reason = diagnosis.possible_loss.other_histories or ""
     alternative = "To keep it running instead, remove `survivor` from the inventory." if consent.survivor else ""
     if diagnosis.rejoined:
         reason = lines(
