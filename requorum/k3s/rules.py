@@ -500,8 +500,6 @@ class Judge:
         newest = self._kept.newest or next((copy for copy in self.copies.members if copy.is_serving), None)
         if newest is None:
             raise self._refuse_without_data()
-        answering = _list_answering(self.survey.servers.values())
-        refuse_if(check_force_requested(answering, newest.server.name, self.inventory.consent))
         try:
             salvage = restoring.predict_salvage(self.copies, newest, bumps=self._bumps)
         except SnapshotError as error:
@@ -511,6 +509,9 @@ class Judge:
             raise self._refuse_without_data() from error
         if newest.path and newest.path == newest.server.snapshot:  # An uploaded snapshot may be newer.
             salvage = replace(salvage, remarks=(*salvage.remarks, findings.describe_uploads(self.survey)))
+        answering = _list_answering(self.survey.servers.values())
+        reason = lines(*salvage.remarks)
+        refuse_if(check_force_requested(answering, newest.server.name, self.inventory.consent, reason=reason))
         problems = list(self._faults.values())
         is_corrupt = bool(self._list_alarms(CORRUPT))
         if is_corrupt:

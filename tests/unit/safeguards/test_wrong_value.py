@@ -32,7 +32,9 @@ def test_emptied_members_join_an_intact_member_that_serves_alone(deployment, tmp
 
 def test_k3s_salvages_a_damaged_server_that_serves_alone(tmp_path, monkeypatch):
     cluster = FAKES["k3s"](serving_alone(BAD_ALONE), tmp_path, monkeypatch)
-    plan = cluster.recover().plan
+    refusal = cluster.recover()  # It still takes writes, so the salvage needs a flag.
+    assert any(OTHER_WRITES in error for error in refusal.errors), refusal
+    plan = cluster.recover(refusal.advised).plan
     assert OTHER_WRITES in cluster.run.work.salvage.remarks[0]
     assert (plan.rebuilds, plan.revision) == (True, ALONE.revision())
 
