@@ -114,11 +114,14 @@ def _decided(world: World, inventory: Inventory, markers: Mapping[str, Marker]) 
 def _after_failed_starts(state: str, inventory: Inventory) -> dict[str, Marker]:
     """Return the markers of a run that did nothing but start members, if the cause has ended such a start."""
     world = World(state)
-    with _decided(world, inventory, {}) as (run, found):
-        failed = {name_of(host) for host in world.hosts if host.cause} & set(found.to_start)
-        if not (found.acts and failed) or found.others or found.verdict is Verdict.LOST:
-            return {}
-        marker = run.with_diagnosis(found).marker
+    try:
+        with _decided(world, inventory, {}) as (run, found):
+            failed = {name_of(host) for host in world.hosts if host.cause} & set(found.to_start)
+            if not (found.acts and failed) or found.others or found.verdict is Verdict.LOST:
+                return {}
+            marker = run.with_diagnosis(found).marker
+    except DecisionError:
+        return {}  # `--lost` names a member that only hidden data lists, so that run has not begun.
 
     def on_host(name: str) -> Marker:
         failure = ((exit_key(run.reached[name]), "etcd has exited."),) * (name in failed)

@@ -37,6 +37,7 @@ EXAMPLES = (
     "current:no-memory current current:off",
     "current:unmounted current:unmounted lagging:stopped PURGED",
     "current:unmounted current:unmounted forced-lagging",
+    "empty current:unlisted lagging:unmounted TRIED",
 )
 
 
