@@ -2,13 +2,16 @@
 
 import json
 import os
+import time
 from pathlib import Path
 
 import pytest
 import yaml
 
+from lab import wait
 from requorum.audit.journal.records import Confirmed, Remembered, StepEnded
 from requorum.plugin.site.errors import is_site_file
+from requorum.run.base_run import NAME_FORMAT
 from tests.plugin.command_line import Result
 from tests.plugin.sites import Sites
 from tests.plugin.small_project import Project
@@ -310,6 +313,8 @@ def test_a_run_finds_the_earlier_ones_in_another_reports_directory(incident: Inc
     project = incident.sites.project
     incident.run(broken="restart-b").assert_output(1)
     first = incident.first
+    # A run is named after its second, and avoids only the names in its own reports directory.
+    wait.until(lambda: time.strftime(NAME_FORMAT, time.gmtime()) > first, "the next second begins", 5, 0.05)
     project.reports = incident.sites.base / "other reports"
     if has_marker:  # The marker names the recovery, even if the inventory has changed.
         inventory = project.folder / "inventory.yaml"
