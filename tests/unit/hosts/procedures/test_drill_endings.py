@@ -40,7 +40,6 @@ from tests.unit.builders import (
     unreachable,
 )
 from tests.unit.hosts.procedures.quota.full_members import HEALTHY, codes
-from tests.unit.hosts.procedures.quota.full_members import examine as examine
 
 MARKER = replace(recovery_marker(), members=member_lines(healthy(0)), drill=True, uninspected=names(0))
 MB = 10**6

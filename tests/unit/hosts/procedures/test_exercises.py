@@ -13,7 +13,6 @@ from requorum.run.diagnosis import Exercise
 from requorum.run.verdict import Verdict
 from tests.unit.builders import conf, emptied, healthy, leaderless, members, name, names, recovery_marker, stopped
 from tests.unit.hosts.procedures.quota.full_members import HEALTHY
-from tests.unit.hosts.procedures.quota.full_members import examine as examine
 
 
 def exercise(run, **request):

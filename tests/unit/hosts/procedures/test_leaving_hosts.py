@@ -19,7 +19,6 @@ from requorum.run.diagnosis import RepairWork
 from tests.unit.builders import client, emptied, healthy, members, name, names, recovery_marker, stopped
 from tests.unit.hosts.clients.kubernetes.planned_steps import stacked
 from tests.unit.hosts.procedures.quota.full_members import HEALTHY, codes
-from tests.unit.hosts.procedures.quota.full_members import examine as examine
 from tests.unit.made_certificates import certificate, files, public
 
 KEY = CaKey(ca.KEY, public("ca"))

@@ -7,7 +7,6 @@ import pytest
 from requorum.hosts.procedures.maintenance import is_maintenance
 from tests.unit.builders import emptied, healthy, leaderless, members, name, recovery_marker, stopped
 from tests.unit.hosts.procedures.quota.full_members import FULL, GIB, HEALTHY
-from tests.unit.hosts.procedures.quota.full_members import examine as examine
 
 TWO = [healthy(number, members(0, 1)) for number in (0, 1)]
 

@@ -27,7 +27,6 @@ from tests.unit.builders import (
     unreachable,
 )
 from tests.unit.hosts.procedures.quota.full_members import FULL, HEALTHY, codes
-from tests.unit.hosts.procedures.quota.full_members import examine as examine
 
 TWO = [healthy(number, members(0, 1)) for number in (0, 1)]
 WITHOUT_FIRST = [healthy(number, members(1, 2)) for number in (1, 2)]

@@ -19,7 +19,6 @@ from requorum.run.performance.findings import Performance, Relief
 from requorum.run.verdict import Verdict
 from tests.unit.builders import conf, emptied, healthy, leaderless, name, names, stopped, unreachable
 from tests.unit.hosts.procedures.quota.full_members import GIB, Examine, codes
-from tests.unit.hosts.procedures.quota.full_members import examine as examine
 
 
 def member(n: int, **variables: str) -> HostFacts:

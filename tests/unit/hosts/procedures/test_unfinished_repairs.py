@@ -33,7 +33,6 @@ from tests.unit.builders import (
     unreachable,
 )
 from tests.unit.hosts.procedures.quota.full_members import GIB, Examine, codes
-from tests.unit.hosts.procedures.quota.full_members import examine as examine
 
 EVERY_REPAIR = pytest.mark.parametrize("repair", [kind.name for kind in REPAIRS])
 

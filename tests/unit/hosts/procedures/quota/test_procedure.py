@@ -29,7 +29,6 @@ from tests.unit.hosts.procedures.quota.full_members import (
     with_free,
     with_quota,
 )
-from tests.unit.hosts.procedures.quota.full_members import examine as examine
 from tests.unit.hosts.runtimes.data_only_hosts import in_container
 
 
