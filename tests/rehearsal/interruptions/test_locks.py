@@ -91,7 +91,8 @@ def run_at_prompt(lab: Lab, folder: Path) -> Iterator[Callable[[], Done]]:
     ours, terminal = pty.openpty()
     with output.open("wb") as stream:
         arguments = command(lab, inventory=inventory, reports=reports)
-        process = Popen(arguments, cwd=PROJECT, env=environment(), stdin=terminal, stdout=stream, stderr=STDOUT)
+        variables = environment() | {"XDG_STATE_HOME": f"{reports}-state"}  # It must not find this node's earlier runs.
+        process = Popen(arguments, cwd=PROJECT, env=variables, stdin=terminal, stdout=stream, stderr=STDOUT)
 
     def read_output() -> str:
         return output.read_text(encoding="utf-8")
