@@ -136,6 +136,9 @@ def _break_and_recover(lab: Lab, say: Callable[[str], None]) -> int:
     say(f"{names} lost power and their data, and have rebooted. Quorum is lost: {survivor.short} cannot accept writes.")
 
     arguments = ["runbook/", "--inventory", str(lab.inventory_path)]
+    if lab.record.spec.topology == "kubeadm":
+        # The emptied first node may have elected the survivor. That quorum is forced only with this flag.
+        arguments += ["--survivor", survivor.name]
     if lab.record.spec.has_own_etcd:  # to try an untested version is the purpose of such a rehearsal
         arguments.append("--allow-untested-version")
     say(f"\n$ pytest {' '.join(arguments)}")

@@ -76,6 +76,9 @@ def _lose_and_recover(lab: PoweredHosts) -> None:
         spec = lab.record.spec
         inventory.set_bump_revision(Path(path), bool(lab.record.control_planes) or spec.topology in ON_MASTERS)
         arguments = ["-i", path, "--reports", directory]
+        if lost and spec.topology == "kubeadm":
+            # The emptied first node may have elected the survivor. That quorum is forced only with this flag.
+            arguments += ["--survivor", survivor.name]
         if spec.has_own_etcd:
             arguments.append("--allow-untested-version")
         history.run_requorum("recover", *arguments)
