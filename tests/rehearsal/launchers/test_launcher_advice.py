@@ -174,6 +174,7 @@ def test_kubectl_works_after_expired_certificates(labs: Labs) -> None:
     lab = build_kubeadm(labs)
     hosts = [host.short for host in lab.hosts]
     in_parallel(lambda host: expire_certificates(lab, host), hosts)
+    lab.wait_peers_listen(hosts)  # A run refuses if the kubelet restarts etcd between its plan and its first change.
     repaired = ask(lab, "recover")
     assert repaired.exit == 0, repaired.output
     assert not any(kubectl_works(lab, host) for host in hosts)
