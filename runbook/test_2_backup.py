@@ -34,7 +34,7 @@ def test_write_marker(host: Host, cluster: Cluster) -> None:
     The survivor's comes first. If other markers name a survivor without one, an abort concludes that it was lost.
     """
     history = host_state.marker_history(host, cluster)
-    history["before_force"] = host.name in forced_start.find_witnesses(cluster.run)  # Only in a drill.
+    history["before_force"] = host.name in forced_start.find_hosts_to_notify(cluster.run)  # Only in a drill.
     with action("write the recovery marker and make etcd's tools available") as executor:
         executor.apply(operations.marker.write_marker(host.facts, cluster.marker, **history))
         host_state.provide_tools(executor, host, cluster)  # Only if they are in a container image.

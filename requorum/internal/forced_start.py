@@ -11,7 +11,7 @@ from requorum.hosts.diagnosis.preflight.hosts import check_not_forced
 from requorum.hosts.diagnosis.verdict.result import HostDiagnosis
 from requorum.hosts.plugin.image_tools import note_if_tested_without_image
 from requorum.hosts.procedures.bump.fixture import BumpCheck
-from requorum.hosts.procedures.drill.procedure import find_witnesses
+from requorum.hosts.procedures.drill.procedure import find_hosts_to_notify
 from requorum.hosts.procedures.manual_force import ManualForceRepair
 from requorum.hosts.procedures.quota.procedure import FreeSpace
 from requorum.hosts.recovery.fixtures.cluster import Cluster, commit_wal_advice
@@ -79,7 +79,7 @@ def predict_keys(cluster: Cluster, data: DataDir) -> ExpectedState | None:
 def announce_in_drill(cluster: Cluster) -> list[Change]:
     """Return the changes that tell the members which a drill has stopped that its forced start begins."""
     changes = []
-    for name in find_witnesses(cluster.run):
+    for name in find_hosts_to_notify(cluster.run):
         changes += operations.marker.write_marker(cluster.run.reached[name], cluster.marker)
     return changes
 

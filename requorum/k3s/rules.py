@@ -35,7 +35,7 @@ from requorum.k3s.settings import Token
 from requorum.k3s.work import Work
 from requorum.offline.backups.snapshot_file import SnapshotError
 from requorum.run.diagnosis import Diagnosis
-from requorum.run.force_guard import ServingMember, check_force_requested
+from requorum.run.force_guard import MemberAnswer, check_force_requested
 from requorum.run.loss import Loss
 from requorum.run.other_data import ask_about_other_members
 from requorum.run.outvoted import describe_outvoted, is_outvoted
@@ -606,11 +606,11 @@ class Judge:
         return self.inventory.etcd.bump_revision is not False
 
 
-def _list_answering(servers: Iterable[Server]) -> list[ServingMember]:
+def _list_answering(servers: Iterable[Server]) -> list[MemberAnswer]:
     """Return those of the servers that serve, with whichever data."""
     answering = []
     for server in servers:
         if server.is_serving and server.api.members:
             is_blank = server.revision == 1  # An empty store has revision 1.
-            answering.append(ServingMember(server.name, server.api.status, is_blank, len(server.api.members.members)))
+            answering.append(MemberAnswer(server.name, server.api.status, is_blank, len(server.api.members.members)))
     return answering

@@ -1,7 +1,7 @@
 """Keep a run from stopping a cluster that takes writes.
 
 Invariant: a new run replaces such a cluster by a new or a smaller one only if a flag asks for that. The members' answers
-decide whether it takes writes. Whatever their WALs seem to show, a wrong reading can then cause a refusal, but no outage.
+decide whether it takes writes. A misread WAL can therefore cause a refusal, but no outage.
 """
 
 from collections.abc import Iterable
@@ -15,7 +15,7 @@ from requorum.etcd.api.responses import Status
 
 
 @dataclass(frozen=True)
-class ServingMember:
+class MemberAnswer:
     """A member that has answered a linearizable read."""
 
     name: str
@@ -27,7 +27,7 @@ class ServingMember:
 
 
 def check_force_requested(
-    stopped: Iterable[ServingMember],
+    stopped: Iterable[MemberAnswer],
     survivor: str,
     consent: Consent,
     *,
@@ -62,7 +62,7 @@ def check_force_requested(
     return [Problem("force-not-requested", "", summary, remedy, flags, Evidence.CONFLICTING_DATA)]
 
 
-def _takes_writes(member: ServingMember) -> bool:
+def _takes_writes(member: MemberAnswer) -> bool:
     if member.is_blank:
         return False  # Emptied machines have bootstrapped it. It has no client's data, and is itself the outage.
     if member.status is None:

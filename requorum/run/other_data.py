@@ -1,6 +1,6 @@
 """Compare the data that etcd uses with the other data on its host or volume. No I/O.
 
-Invariant: that etcd runs on some data does not make it the right data. The operator decides if other data of the same
+Invariant: the data that etcd uses is not assumed to be the right data. The operator decides if other data of the same
 cluster has more writes, or if it names further members that may still have the rest of its history.
 """
 

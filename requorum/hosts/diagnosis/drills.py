@@ -37,4 +37,8 @@ def has_intact_data(facts: HostFacts) -> bool:
     if facts.api.is_healthy:
         return True
     data = facts.data
-    return data is not None and data.has_wal and not data.is_damaged and not data.unwritten
+    if data is None or not data.has_wal:
+        return False  # Its data is gone, or was not read.
+    if data.unwritten:
+        return False  # etcd has created these files on an emptied host.
+    return not data.is_damaged

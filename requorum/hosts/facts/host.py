@@ -99,7 +99,7 @@ class HostFacts:
     left_behind: tuple[NearbyData, ...] = ()
     """The nearby data of this host's cluster that has, or may have, writes which every member lacks."""
     other_members: tuple[OtherMembers, ...] = ()
-    """The further members that nearby data names, if they are running or that data is in `left_behind`."""
+    """The further members that nearby data names, unless they seem to have left the cluster on purpose."""
     unrelated_to: frozenset[str] = frozenset()
     """The hosts that share no history with this one: no common WAL entry, and no common database record."""
     move: Move | None = None

@@ -15,7 +15,7 @@ from requorum.common.wording import Routine, command, lines, rerun_with
 from requorum.etcd.alarms import CORRUPT, NOSPACE
 from requorum.etcd.storage.membership import quorum_of
 from requorum.run.diagnosis import Diagnosis
-from requorum.run.force_guard import ServingMember, check_force_requested
+from requorum.run.force_guard import MemberAnswer, check_force_requested
 from requorum.run.loss import Loss
 from requorum.run.outlook import Outlook, add_decisions
 from requorum.run.verdict import Verdict
@@ -120,12 +120,12 @@ def _plan(survey: Survey, decisions: Decisions, inspector: Inspector, run: str) 
     return replace(work, rebuild=work.rebuild or rebuild)
 
 
-def _list_serving(survey: Survey) -> list[ServingMember]:
+def _list_serving(survey: Survey) -> list[MemberAnswer]:
     serving = []
     for replica in survey.serving:
         is_blank = replica.revision == 1  # An empty store has revision 1.
         members = replica.members or survey.members
-        serving.append(ServingMember(replica.name, replica.status, is_blank, len(members.members)))
+        serving.append(MemberAnswer(replica.name, replica.status, is_blank, len(members.members)))
     return serving
 
 

@@ -82,7 +82,7 @@ def outweighs(data: NearbyData, replica: Replica, survey: Survey) -> bool:
             return False  # It is the data of another application's etcd.
         listed_ids = {member.id for member in listed.members}
         if own and own[0].id not in listed_ids and any(member.id in listed_ids for member in data.members):
-            return False  # This very cluster has replaced that member since, so its data was given up.
+            return False  # The data belongs to a member that this cluster has since replaced.
         if Lineage.of(survey.workload).cluster_id == f"{listed.cluster_id:x}":
             return False  # Requorum's rebuild has shown what it loses, and the operator has confirmed that.
     raft_index = replica.status.raft_index if replica.status else 0

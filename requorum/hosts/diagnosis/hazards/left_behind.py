@@ -71,7 +71,7 @@ def _is_rival(copy: NearbyData, facts: HostFacts, newest: HostFacts) -> bool:
         return True  # An empty store is no loss, so even data of doubtful origin is worth the question.
     listed = {member.id for member in newest.known_members}
     if copy.data.cluster_id == newest.cluster_id and copy.data.node_id not in listed:
-        return False  # This very cluster has replaced the copy's member since, so its data was given up.
+        return False  # The copy belongs to a member that this cluster has since replaced.
     return not _is_other_applications(copy, facts)
 
 

@@ -236,7 +236,7 @@ def data_left_behind(hosts: Hosts) -> list[Problem]:
         return []  # A recovery has already chosen the data to keep, and must be able to finish.
     is_written = any(revision_of(facts) > 1 for facts in hosts.current)
     if is_written and hosts.inventory.consent.allows(LossKind.MISPLACED_DATA):
-        return []  # The operator has chosen. No flag prefers an empty store, because it may have been meant otherwise.
+        return []  # The operator has chosen the members' data. The flags never choose an empty store.
     return left_behind.find_outweighing_data(hosts.current)
 
 

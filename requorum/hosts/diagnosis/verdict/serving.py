@@ -9,7 +9,7 @@ from requorum.hosts.diagnosis.assessment.capabilities import HISTORIES, recorded
 from requorum.hosts.diagnosis.assessment.origins import is_blank
 from requorum.hosts.diagnosis.verdict.result import HostDiagnosis, unproven
 from requorum.hosts.facts.host import HostFacts
-from requorum.run.force_guard import ServingMember, check_force_requested
+from requorum.run.force_guard import MemberAnswer, check_force_requested
 from requorum.run.verdict import Verdict
 
 _WITHOUT_BUMP = (
@@ -34,7 +34,7 @@ def spare_serving_cluster(diagnosis: HostDiagnosis, reached: Sequence[HostFacts]
         if not forces and facts.name not in diagnosis.other_cluster:
             still_serving += 1
         elif facts.name not in discarded_earlier:
-            stopped.append(ServingMember(facts.name, facts.api.status, is_blank(facts), len(facts.known_members)))
+            stopped.append(MemberAnswer(facts.name, facts.api.status, is_blank(facts), len(facts.known_members)))
 
     reason = diagnosis.possible_loss.other_histories or ""
     alternative = "To keep it running instead, remove `survivor` from the inventory." if consent.survivor else ""

@@ -34,7 +34,7 @@ def is_interrupted_stop(run: Run) -> bool:
     return bool(serving and markers) and member_lines(serving[0]) == markers[0].members
 
 
-def find_witnesses(run: Run) -> list[str]:
+def find_hosts_to_notify(run: Run) -> list[str]:
     """Return the hosts whose markers are to show that a drill has not begun its forced start, until it does."""
     diagnosis = run.current_diagnosis
     if diagnosis.verdict is not Verdict.LOST or not is_drill_before_force(run.reached.values()):
