@@ -41,7 +41,7 @@ class FakeHosts(FakeCluster):
         self.monkeypatch.setattr("requorum.remote.early_login.begin", lambda hosts, seconds: None)
         self.monkeypatch.setattr("requorum.hosts.recovery.run.Remote", lambda host, **options: FakeRemote(self, host))
         self.monkeypatch.setattr("requorum.hosts.procedures.inspection.SETTLE_SECONDS", 0)
-        return {"etcd": {"hosts": {name: {"address": address_of(name)} for name in NAMES}}}
+        return {"etcd": {"hosts": {name: {"address": address_of(name)} for name in self.situation.names}}}
 
     def read_early_plan(self, run: Run) -> Plan | None:
         for facts in run.reached.values():
@@ -209,8 +209,8 @@ class FakeRemote:
         lines = [f"status={self._ask_etcd('status')}"]
         if self._member.state is State.LEADERLESS:
             return _join(lines), "the member has no leader\n"
-        lines.append(f"list={self._ask_etcd('members')}")
         try:
+            lines.append(f"list={self._ask_etcd('members')}")
             self._ask_etcd("probe")
         except EtcdctlError as error:
             return _join(lines), str(error)

@@ -82,7 +82,7 @@ class FakeK3s(FakeCluster):
     def __init__(self, situation, directory, monkeypatch) -> None:
         super().__init__(situation, directory, monkeypatch)
         self.run = None
-        for name in NAMES:
+        for name in situation.names:
             self._write_server(name)
 
     def root(self, name: str) -> Path:
@@ -92,7 +92,8 @@ class FakeK3s(FakeCluster):
         self.monkeypatch.setattr("requorum.k3s.run.Remote", lambda host, **options: FakeServer(self, host))
         self.monkeypatch.setattr("requorum.remote.ssh_commands.resolve", lambda host: SimpleNamespace(user="root"))
         self.monkeypatch.setattr("requorum.offline.salvage.inputs._SETTLE_SECONDS", 0)
-        return {"etcd": {"runtime": "k3s", "hosts": {name: {"address": address_of(name)} for name in NAMES}}}
+        hosts = {name: {"address": address_of(name)} for name in self.situation.names}
+        return {"etcd": {"runtime": "k3s", "hosts": hosts}}
 
     def conclude(self, cluster, result):
         """A recovery that is refused with commands counts as a plan, because the operator will paste them."""
@@ -175,7 +176,7 @@ class FakeK3s(FakeCluster):
         return {State.STOPPED: "inactive", State.FAILING: "activating"}.get(member.state, "active")
 
     def _list_revisions(self) -> set[int]:
-        serving = [name for name in NAMES if self.situation.member(name).state is State.SERVING]
+        serving = [name for name in self.situation.names if self.situation.member(name).state is State.SERVING]
         return {
             json.loads(self.situation.ask_etcd(name, "status"))[0]["Status"]["header"]["revision"] for name in serving
         }
@@ -187,14 +188,12 @@ class FakeK3s(FakeCluster):
         answers = {"status": json.dumps(json.loads(situation.ask_etcd(name, "status"))[0]["Status"])}
         if member.state is not State.SERVING:
             return answers
-        answers["list"] = situation.ask_etcd(name, "members")
-        snapshot = member.data.snapshot(name)
-        assert hashlib.sha256(snapshot[:-32]).digest() == snapshot[-32:]
-        parts = [snapshot[:1000], snapshot[1000:]]
-        answers["snapshot"] = "\n".join(
-            json.dumps({"result": {"blob": base64.b64encode(part).decode()}}) for part in parts
-        )
-        questions = {"range": partial(situation.ask_etcd, name, "probe")}
+        if not member.data.is_learner(name):
+            answers["snapshot"] = _stream_snapshot(member.data.snapshot(name))
+        questions = {
+            "list": partial(situation.ask_etcd, name, "members"),
+            "range": partial(situation.ask_etcd, name, "probe"),
+        }
         for revision in self._list_revisions():
             questions[f"keys-{revision}"] = partial(situation.list_keys, name, f"--rev={revision}")
         for topic, ask in questions.items():
@@ -205,3 +204,9 @@ class FakeK3s(FakeCluster):
             except EtcdctlError as error:
                 answers[topic] = json.dumps({"error": error.args[0], "code": 3})
         return answers
+
+
+def _stream_snapshot(snapshot: bytes) -> str:
+    assert hashlib.sha256(snapshot[:-32]).digest() == snapshot[-32:]
+    parts = [snapshot[:1000], snapshot[1000:]]
+    return "\n".join(json.dumps({"result": {"blob": base64.b64encode(part).decode()}}) for part in parts)

@@ -19,7 +19,6 @@ from requorum.statefulset.run import StatefulSetRun
 from tests.unit.safeguards.outcome import FakeCluster, Plan
 from tests.unit.safeguards.situation import (
     IMAGE,
-    NAMES,
     ROOM,
     VERSION,
     EtcdctlError,
@@ -69,18 +68,20 @@ class FakeServer(FakeApi):
             elif member.state is not State.STOPPED:
                 pods.append(builders.pod(number, workload))
         super().__init__(workload, *pods)
+        for number in range(len(self._situation.members)):
+            self.claims |= {name: claim.manifest for name, claim in builders.claims(number).items()}
         for name, claim in self.claims.items():
             claim["metadata"]["uid"] = f"uid-of-{name}"
 
     def _build_workload(self) -> Any:
         situation = self._situation
         data_dir = "/unmounted/etcd" if situation.is_data_in_container else DATA_DIR
-        settings = settings_of("$(POD)", data_dir) | situation.settings
+        settings = settings_of("$(POD)", situation.names, data_dir) | situation.settings
         command = ["etcd", *(f"--{flag}={value}" for flag, value in settings.items())]
         if situation.has_wiping_script:
             command = ["/bin/sh", "-c", f"{wipe_unless_ready(data_dir)}exec {' '.join(command)}\n"]
         is_scaled_down = all(member.state is State.STOPPED for member in situation.members)
-        spec = {"replicas": 0 if is_scaled_down else len(NAMES), "podManagementPolicy": "Parallel"}
+        spec = {"replicas": 0 if is_scaled_down else len(situation.names), "podManagementPolicy": "Parallel"}
         metadata = {"annotations": {MARKER: builders.marker().text()}} if situation.is_unfinished else {}
         return builders.workload(metadata=metadata, spec=spec, image=IMAGE, command=command, args=[])
 

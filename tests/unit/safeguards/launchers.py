@@ -39,7 +39,7 @@ class Launcher(ABC):
     def __init__(self, name: str, situation: Situation) -> None:
         self.member = situation.member(name)
         self.data_dir = "/unmounted/etcd" if situation.is_data_in_container else self.mounted_at or self.host_dir
-        self.settings = settings_of(name, self.data_dir) | situation.settings
+        self.settings = settings_of(name, situation.names, self.data_dir) | situation.settings
         self.flags = [f"--{flag}={value}" for flag, value in self.settings.items()]
         self.variables = {f"ETCD_{flag.upper().replace('-', '_')}": value for flag, value in self.settings.items()}
         self.wiping = wipe_unless_ready(self.data_dir) if situation.has_wiping_script else ""

@@ -37,7 +37,7 @@ from requorum.run.performance.defragmentation import Defragmentation
 from requorum.run.verdict import Verdict
 from tests.unit.offline.backups.stored_backups import saved
 from tests.unit.run.performance.fakes import FakeClock, print_metrics, syncs_until
-from tests.unit.safeguards.situation import NAMES, WRONG_VALUE, Situation, State
+from tests.unit.safeguards.situation import WRONG_VALUE, Situation, State
 
 PROJECT = Path(__file__).parents[3]
 _CHOOSE = Sources.choose
@@ -189,15 +189,16 @@ class FakeCluster(ABC):
 
     def verify_stated_loss(self, run: BaseRun, plan: Plan | None) -> None:
         """Fail if a plan says "None" without a majority that keeps its data, or although it gives up a write."""
+        names = self.situation.names
         diagnosis = run.current_diagnosis
-        loss = diagnosis.possible_loss.assess(NAMES)
+        loss = diagnosis.possible_loss.assess(names)
         if plan is None:
             return
         assert loss, "Every plan states its loss."
         # The confirmation shows the text, and the reports show the value.
-        worded = derive_fields(VerdictGiven("", (), (), "", diagnosis.loss, NAMES), ())["assessed_loss"]
+        worded = derive_fields(VerdictGiven("", (), (), "", diagnosis.loss, names), ())["assessed_loss"]
         assert (loss.extent == "none") == (worded.extent == "none"), diagnosis.loss
-        for name, member in zip(NAMES, self.situation.members, strict=True):
+        for name, member in zip(names, self.situation.members, strict=True):
             if member.state is State.UNREACHABLE:
                 assert name in loss.unread, loss
                 if loss.extent == "none":

@@ -2,7 +2,9 @@
 
 The members have names that exist only in this process's own network and /etc/hosts. As root, with etcd 3.5 in PATH, run:
 
-    unshare --net --mount python -m tests.unit.safeguards.record
+    unshare --net --mount python -m tests.unit.safeguards.record [SERIES...]
+
+It records the named ones of `SERIES`, or else all. The other moments keep their bytes.
 """
 
 import io
@@ -10,26 +12,29 @@ import json
 import os
 import shutil
 import subprocess
+import sys
 import tarfile
 import tempfile
 import time
+from functools import partial
 from pathlib import Path
 
-from tests.unit.safeguards.situation import ARCHIVE, NAMES, QUESTIONS, settings_of
+from tests.unit.safeguards.situation import ARCHIVE, FIVE_NAMES, NAMES, QUESTIONS, read_archive, settings_of
 
 KEPT_BYTES = 48 << 10
 """etcd preallocates its files. Only zeros follow this many bytes, and they are left out."""
 
 
 class Recorder:
-    def __init__(self, work: Path, archive: tarfile.TarFile) -> None:
+    def __init__(self, work: Path) -> None:
+        self.moments: dict[str, dict[str, bytes]] = {}
+        """The files of each moment, by their paths in the archive."""
         self._work = work
-        self._archive = archive
         self._running: dict[str, subprocess.Popen] = {}
 
-    def start(self, names, *flags: str) -> None:
+    def start(self, names, *flags: str, peers=NAMES) -> None:
         for name in names:
-            settings = settings_of(name, str(self._work / name), f"127.0.0.{NAMES.index(name) + 1}")
+            settings = settings_of(name, peers, str(self._work / name), f"127.0.0.{FIVE_NAMES.index(name) + 1}")
             words = ["etcd", *(f"--{flag}={value}" for flag, value in settings.items()), "--enable-v2", *flags]
             self._running[name] = subprocess.Popen(words, stderr=subprocess.DEVNULL)
         time.sleep(4)
@@ -40,7 +45,7 @@ class Recorder:
             process.kill()
             process.wait()
 
-    def wipe(self, names=NAMES) -> None:
+    def wipe(self, names=FIVE_NAMES) -> None:
         self.stop([name for name in names if name in self._running])
         for name in names:
             shutil.rmtree(self._work / name, ignore_errors=True)
@@ -67,49 +72,48 @@ class Recorder:
         time.sleep(2)
         self.ask(name, "defrag", "--cluster", "--command-timeout=60s")
 
+    def make_learner(self, names) -> None:
+        """Replace the last of these members with a learner."""
+        first = names[0]
+        last = names[-1]
+        members = json.loads(self.ask(first, "member", "list", "-w", "json"))["members"]
+        [member_id] = [member["ID"] for member in members if member["name"] == last]
+        self.wipe([last])
+        time.sleep(8)  # etcd refuses to change the members until the leader has been connected for five seconds.
+        self.ask(first, "member", "remove", f"{member_id:x}")
+        self.ask(first, "member", "add", last, "--learner", f"--peer-urls=http://{last}.peers:2380")
+        self.start([last], "--initial-cluster-state=existing", peers=names)
+
     def save(self, moment: str, learner: str = "") -> None:
         """Save the members' files as a power loss would leave them. A learner answers only for its status.
 
         Only the newest WAL segment and Raft snapshot are saved, as if etcd had purged the others.
         """
         time.sleep(0.5)
+        files = self.moments[moment] = {}
         for name, process in self._running.items():
             directory = self.directory(name)
             snapshots = sorted(directory.glob("snap/*.snap"))
             for path in (directory / "snap/db", *snapshots[-1:], max(directory.glob("wal/*.wal"))):
                 content = path.read_bytes()
                 assert not content[KEPT_BYTES:].strip(b"\0"), path
-                self._add(f"{moment}/{name}/{path.parent.name}/{path.name}", content[:KEPT_BYTES])
+                files[f"{moment}/{name}/{path.parent.name}/{path.name}"] = content[:KEPT_BYTES]
             if process.poll() is not None:
                 continue
             topics = ["status"] if name == learner else QUESTIONS
             answers = {topic: self.ask(name, *QUESTIONS[topic], "-w", "json") for topic in topics}
-            self._add(f"{moment}/{name}/answers.json", json.dumps(answers, indent=1).encode())
+            files[f"{moment}/{name}/answers.json"] = json.dumps(answers, indent=1).encode()
             if name != learner:
                 self.ask(name, "snapshot", "save", str(self._work / "snapshot.db"))
-                self._add(f"{moment}/{name}/snapshot.db", (self._work / "snapshot.db").read_bytes())
-
-    def _add(self, name: str, content: bytes) -> None:
-        entry = tarfile.TarInfo(name)
-        entry.size = len(content)
-        self._archive.addfile(entry, io.BytesIO(content))
+                files[f"{moment}/{name}/snapshot.db"] = (self._work / "snapshot.db").read_bytes()
 
 
-def record(cluster: Recorder) -> None:
+def record_three_members(cluster: Recorder) -> None:
     first, _, third = NAMES
     cluster.start(NAMES)
-    cluster.write(first, "early", 5)
-    cluster.save("behind")
-    cluster.write(first, "late", 5)
-    cluster.save("current")
+    record_writes(cluster, "")
     record_keyless_changes(cluster, "")
-    members = json.loads(cluster.ask(first, "member", "list", "-w", "json"))["members"]
-    [member_id] = [member["ID"] for member in members if member["name"] == third]
-    cluster.wipe([third])
-    time.sleep(8)  # etcd refuses to change the members until the leader has been connected for five seconds.
-    cluster.ask(first, "member", "remove", f"{member_id:x}")
-    cluster.ask(first, "member", "add", third, "--learner", f"--peer-urls=http://{third}.peers:2380")
-    cluster.start([third], "--initial-cluster-state=existing")
+    cluster.make_learner(NAMES)
     cluster.save("with-learner", learner=third)
 
     cluster.wipe()
@@ -125,8 +129,30 @@ def record(cluster: Recorder) -> None:
     cluster.write(third, "alone", 3)
     cluster.save("other-cluster")
 
+
+def record_five_members(cluster: Recorder) -> None:
+    cluster.start(FIVE_NAMES, peers=FIVE_NAMES)
+    record_writes(cluster, "five-")
+
     cluster.wipe()
-    record_purged_cluster(cluster)
+    cluster.start(FIVE_NAMES, peers=FIVE_NAMES)
+    cluster.save("five-unwritten")
+    cluster.write(NAMES[0], "other", 3)
+    cluster.save("five-other-history")
+
+
+def record_learner(cluster: Recorder, names: tuple[str, ...], prefix: str) -> None:
+    """Record a cluster whose last member has been a learner since before the first write."""
+    cluster.start(names, peers=names)
+    cluster.make_learner(names)
+    record_writes(cluster, prefix, learner=names[-1])
+
+
+def record_writes(cluster: Recorder, prefix: str, learner: str = "") -> None:
+    cluster.write(NAMES[0], "early", 5)
+    cluster.save(f"{prefix}behind", learner)
+    cluster.write(NAMES[0], "late", 5)
+    cluster.save(f"{prefix}current", learner)
 
 
 def record_keyless_changes(cluster: Recorder, prefix: str) -> None:
@@ -162,20 +188,42 @@ def record_purged_cluster(cluster: Recorder) -> None:
     cluster.save("started-without-files")
 
 
+SERIES = {
+    "three": record_three_members,
+    "purged": record_purged_cluster,
+    "five": record_five_members,
+    "learner": partial(record_learner, names=NAMES, prefix="learner-"),
+    "five-learner": partial(record_learner, names=FIVE_NAMES, prefix="five-learner-"),
+}
+
+
+def update_archive(moments: dict[str, dict[str, bytes]]) -> None:
+    files = {path: content for path, content in read_archive().items() if path.partition("/")[0] not in moments}
+    for recorded in moments.values():
+        files |= recorded
+    with tarfile.open(ARCHIVE, "w:xz") as archive:
+        for path, content in files.items():
+            entry = tarfile.TarInfo(path)
+            entry.size = len(content)
+            archive.addfile(entry, io.BytesIO(content))
+
+
 def main() -> None:
     links = subprocess.check_output(["ip", "-o", "link", "show", "up"], text=True)
     if links or os.readlink("/proc/self/ns/mnt") == os.readlink(f"/proc/{os.getppid()}/ns/mnt"):
         raise SystemExit(__doc__)
-    with tempfile.TemporaryDirectory() as directory, tarfile.open(ARCHIVE, "w:xz") as archive:
+    with tempfile.TemporaryDirectory() as directory:
         hosts = Path(directory, "hosts")
-        hosts.write_text("".join(f"127.0.0.{number} {name}.peers\n" for number, name in enumerate(NAMES, 1)))
+        hosts.write_text("".join(f"127.0.0.{number} {name}.peers\n" for number, name in enumerate(FIVE_NAMES, 1)))
         subprocess.run(["mount", "--bind", hosts, "/etc/hosts"], check=True)
         subprocess.run(["ip", "link", "set", "lo", "up"], check=True)
-        cluster = Recorder(Path(directory), archive)
-        try:
-            record(cluster)
-        finally:
-            cluster.wipe()
+        cluster = Recorder(Path(directory))
+        for name in sys.argv[1:] or SERIES:
+            try:
+                SERIES[name](cluster)
+            finally:
+                cluster.wipe()
+    update_archive(cluster.moments)
 
 
 if __name__ == "__main__":

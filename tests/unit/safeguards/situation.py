@@ -6,7 +6,7 @@ import re
 import subprocess
 import tarfile
 import tempfile
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from enum import Enum, auto
 from functools import cache
@@ -14,7 +14,9 @@ from pathlib import Path
 
 from requorum.common.decisions import UNDECIDED, Decisions
 
-NAMES = ("etcd-0", "etcd-1", "etcd-2")
+FIVE_NAMES = ("etcd-0", "etcd-1", "etcd-2", "etcd-3", "etcd-4")
+NAMES = FIVE_NAMES[:3]
+"""The members of most situations."""
 ARCHIVE = Path(__file__).with_name("recorded.tar.xz")
 VERSION = "3.5.16"
 IMAGE = f"registry.invalid/etcd:{VERSION}"
@@ -44,10 +46,10 @@ been started without its WAL, and has begun another.
 
 
 def address_of(name: str) -> str:
-    return f"192.0.2.{NAMES.index(name) + 1}"
+    return f"192.0.2.{FIVE_NAMES.index(name) + 1}"
 
 
-def settings_of(name: str, data_dir: str, listen: str = "0.0.0.0") -> dict[str, str]:
+def settings_of(name: str, peers: Sequence[str], data_dir: str, listen: str = "0.0.0.0") -> dict[str, str]:
     return {
         "name": name,
         "data-dir": data_dir,
@@ -55,12 +57,12 @@ def settings_of(name: str, data_dir: str, listen: str = "0.0.0.0") -> dict[str, 
         "listen-client-urls": f"http://{listen}:2379",
         "initial-advertise-peer-urls": f"http://{name}.peers:2380",
         "advertise-client-urls": f"http://{name}.peers:2379",
-        "initial-cluster": ",".join(f"{peer}=http://{peer}.peers:2380" for peer in NAMES),
+        "initial-cluster": ",".join(f"{peer}=http://{peer}.peers:2380" for peer in peers),
     }
 
 
 @cache
-def _read_archive() -> dict[str, bytes]:
+def read_archive() -> dict[str, bytes]:
     with tarfile.open(ARCHIVE) as archive:
         return {entry.name: archive.extractfile(entry).read() for entry in archive}
 
@@ -79,7 +81,7 @@ class Data:
         """Return the content of each file, by its path below `member`."""
         prefix = f"{self.moment}/{self.owner or name}/"
         files = {}
-        for path, content in _read_archive().items():
+        for path, content in read_archive().items():
             if self.damaged in ("no-wal", "new-wal") and path.endswith(".wal"):
                 continue
             if path.startswith((f"{prefix}snap/", f"{prefix}wal/")):
@@ -91,14 +93,17 @@ class Data:
         return files
 
     def answer(self, name: str, topic: str) -> str:
-        return json.loads(_read_archive()[f"{self.moment}/{self.owner or name}/answers.json"])[topic]
+        return json.loads(read_archive()[f"{self.moment}/{self.owner or name}/answers.json"])[topic]
 
     def snapshot(self, name: str = NAMES[0]) -> bytes:
-        content = _read_archive()[f"{self.moment}/{self.owner or name}/snapshot.db"]
+        content = read_archive()[f"{self.moment}/{self.owner or name}/snapshot.db"]
         if self.damaged != "value":
             return content
         body = self._damage("snap/db", content[:-32])  # etcd computes the checksum of what it finds.
         return body + hashlib.sha256(body).digest()
+
+    def is_learner(self, name: str) -> bool:
+        return json.loads(self.answer(name, "status"))[0]["Status"].get("isLearner", False)
 
     def header(self) -> dict[str, int]:
         return json.loads(self.answer(NAMES[0], "status"))[0]["Status"]["header"]
@@ -193,7 +198,7 @@ class Sizes:
 
 @dataclass(frozen=True)
 class Situation:
-    members: tuple[Member, Member, Member]
+    members: tuple[Member, ...]
     flags: Decisions = UNDECIDED
     keys: Mapping[str, object] = field(default_factory=dict)
     """What the inventory has under `etcd`."""
@@ -223,8 +228,12 @@ class Situation:
     defragment: bool = False
     """The operator gives `--defragment`."""
 
+    @property
+    def names(self) -> tuple[str, ...]:
+        return FIVE_NAMES[: len(self.members)]
+
     def member(self, name: str) -> Member:
-        return self.members[NAMES.index(name)]
+        return self.members[self.names.index(name)]
 
     def ask_etcd(self, name: str, topic: str) -> str:
         """Return what etcdctl prints for one of `QUESTIONS`. Raises EtcdctlError if it fails."""
@@ -233,6 +242,8 @@ class Situation:
             raise EtcdctlError(f"dial tcp {address_of(name)}:2379: connect: connection refused")
         if topic == "status":
             return self._report_status(name)
+        if member.data.is_learner(name):
+            raise EtcdctlError("etcdserver: rpc not supported for learner")
         if member.state is State.LEADERLESS:
             raise EtcdctlError("context deadline exceeded")
         if self.requires_login and topic != "members":

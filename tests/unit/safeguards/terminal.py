@@ -33,7 +33,7 @@ from requorum.plugin.screens.next_step import Stop, with_next_step
 from requorum.plugin.screens.state import show_state
 from requorum.run.base_run import BaseRun
 from tests.unit.safeguards.outcome import FakeCluster, Plan, Result
-from tests.unit.safeguards.situation import NAMES, Data, Member, Situation, State
+from tests.unit.safeguards.situation import Data, Member, Situation, State
 
 INVENTORY = "inventory.yaml"
 SNAPSHOT = "SNAPSHOT"
@@ -192,7 +192,7 @@ class Terminal:
         screen = self._examine(situation, mode, request, inventory)
         if screen.plan and screen.plan.saves_open_files:  # The run puts the survivor's data back, and surveys again.
             members = list(situation.members)
-            number = NAMES.index(request.decisions.survivor)
+            number = situation.names.index(request.decisions.survivor)
             members[number] = Member(State.STOPPED, members[number].renamed)
             return self._examine(replace(situation, members=tuple(members)), mode, request, inventory)
         return screen
