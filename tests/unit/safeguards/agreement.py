@@ -25,8 +25,6 @@ from tests.unit.safeguards.hazards import (
 )
 from tests.unit.safeguards.situation import NAMES, Data, Member, Situation
 
-COMPARED = ("service", "statefulset", "k3s")
-"""The other runtimes of hosts share the diagnosis of `service`."""
 _PAIRS = ((CURRENT, BEHIND), (CURRENT, BEHIND), (CURRENT, UNWRITTEN), (CURRENT, OTHER_HISTORY))
 _DAMAGE = ("wal", "db", "no-wal")
 

@@ -17,3 +17,12 @@ FAKES = {runtime: partial(FakeHosts, runtime) for runtime in LAUNCHERS} | {
     "statefulset": FakeStatefulSet,
     "k3s": FakeK3s,
 }
+COMPARED = ("service", "statefulset", "k3s")
+"""Each has its own diagnosis."""
+FURTHER_RUNTIMES = tuple(deployment for deployment in DEPLOYMENTS if deployment not in COMPARED)
+"""These runtimes of hosts share the diagnosis of `service`."""
+
+
+def sample_deployments(number: int) -> tuple[str, ...]:
+    """Return the deployments for a numbered case that does not depend on the runtime. The further ones take turns."""
+    return (*COMPARED, FURTHER_RUNTIMES[number % len(FURTHER_RUNTIMES)])

@@ -10,6 +10,8 @@ import json
 import re
 import shlex
 import subprocess
+import time
+from collections.abc import Callable
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
@@ -40,6 +42,42 @@ curl() {
 """
 
 
+class SharedServers:
+    """Servers whose files no test changes. Equal ones have one directory, in which each script runs only once."""
+
+    def __init__(self, directory: Path) -> None:
+        self._directory = directory
+        self._roots: dict[object, Path] = {}
+        self._results: dict[str, subprocess.CompletedProcess] = {}
+
+    def provide(self, name: str, list_files: Callable[[Path], dict[str, bytes]]) -> Path:
+        """Return the directory of a server. `list_files` returns the files that it has in a given directory."""
+        contents = (name, frozenset(list_files(self._directory).items()))
+        if contents not in self._roots:
+            root = self._directory / str(len(self._roots)) / name
+            _write_files(list_files(root))
+            self._roots[contents] = root
+        return self._roots[contents]
+
+    def run(self, script: str) -> subprocess.CompletedProcess:
+        """Return the result of a script that names its server's directory. Only the server's clock moves on."""
+        if script not in self._results:
+            self._results[script] = _run_in_bash(script)
+        done = self._results[script]
+        stdout = re.sub(rb"(?m)^clock=\d+$", b"clock=%d" % time.time(), done.stdout)
+        return subprocess.CompletedProcess(done.args, done.returncode, stdout, done.stderr)
+
+
+def _write_files(files: dict[str, bytes]) -> None:
+    for path, content in files.items():
+        Path(path).parent.mkdir(parents=True, exist_ok=True)
+        Path(path).write_bytes(content)
+
+
+def _run_in_bash(script: str) -> subprocess.CompletedProcess:
+    return subprocess.run(["bash", "-c", script], capture_output=True, check=False)
+
+
 class FakeServer:
     """Takes the place of `Remote`."""
 
@@ -61,7 +99,8 @@ class FakeServer:
         if self._member.is_unreadable and script.startswith("#: send member"):
             return subprocess.CompletedProcess(script, 2, b"", b"tar: snap/db: Input/output error")
         prelude = f"ROOT={shlex.quote(str(self._cluster.root(self.name)))} NAME={self.name}\n{_FUNCTIONS}"
-        return subprocess.run(["bash", "-c", prelude + script], capture_output=True, check=False)
+        shared = self._cluster.shared
+        return shared.run(prelude + script) if shared else _run_in_bash(prelude + script)
 
     def run(self, script, **options):
         assert not options.get("change")
@@ -79,14 +118,16 @@ class FakeServer:
 
 
 class FakeK3s(FakeCluster):
+    shared: SharedServers | None = None
+    """Without it, the servers are in the test's own directory, and the test may change their files."""
+
     def __init__(self, situation, directory, monkeypatch) -> None:
         super().__init__(situation, directory, monkeypatch)
         self.run = None
-        for name in situation.names:
-            self._write_server(name)
+        self._roots = {name: self._provide_server(name) for name in situation.names}
 
     def root(self, name: str) -> Path:
-        return self.directory / name
+        return self._roots[name]
 
     def connect(self):
         self.monkeypatch.setattr("requorum.k3s.run.Remote", lambda host, **options: FakeServer(self, host))
@@ -138,10 +179,16 @@ class FakeK3s(FakeCluster):
         revision = max(self.situation.member(name).data.revision() for name in work.kept)
         return Plan(revision, starts=work.starts, replaces=work.rejoins, index=self.find_index(work.kept))
 
-    def _write_server(self, name: str) -> None:
+    def _provide_server(self, name: str) -> Path:
+        if self.shared:
+            return self.shared.provide(name, partial(self._list_files, name))
+        root = self.directory / name
+        _write_files(self._list_files(name, root))
+        return root
+
+    def _list_files(self, name: str, root: Path) -> dict[str, bytes]:
         situation = self.situation
         member = situation.member(name)
-        root = self.root(name)
         server = root / "data/server"
         config = {"data-dir": str(root / "data"), "token": TOKEN}
         config |= {"cluster-init": True} if name == NAMES[0] else {"server": f"https://{NAMES[0]}.peers:6443"}
@@ -167,9 +214,7 @@ class FakeK3s(FakeCluster):
         files |= {str(root / path): text.encode() for path, text in texts.items()}
         if situation.backup:
             files[f"{server}/db/snapshots/etcd-snapshot-{name}"] = situation.backup.snapshot()
-        for path, content in files.items():
-            Path(path).parent.mkdir(parents=True, exist_ok=True)
-            Path(path).write_bytes(content)
+        return files
 
     @staticmethod
     def _unit_state(member) -> str:

@@ -143,6 +143,8 @@ class TlsKubectl(FakeKubectl):
 
 
 class TlsK3s(WithTls, FakeK3s):
+    shared = None  # These servers have a clock of their own.
+
     def connect(self) -> dict[str, Any]:
         keys = super().connect()
         self.monkeypatch.setattr("requorum.k3s.run.Remote", lambda host, **options: TlsServer(self, host))

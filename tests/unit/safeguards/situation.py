@@ -67,6 +67,11 @@ def read_archive() -> dict[str, bytes]:
         return {entry.name: archive.extractfile(entry).read() for entry in archive}
 
 
+@cache
+def _read_directory(prefix: str) -> dict[str, bytes]:
+    return {path: content for path, content in read_archive().items() if path.startswith(prefix)}
+
+
 @dataclass(frozen=True)
 class Data:
     """A member's directory at one of the moments in record.py."""
@@ -81,7 +86,7 @@ class Data:
         """Return the content of each file, by its path below `member`."""
         prefix = f"{self.moment}/{self.owner or name}/"
         files = {}
-        for path, content in read_archive().items():
+        for path, content in _read_directory(prefix).items():
             if self.damaged in ("no-wal", "new-wal") and path.endswith(".wal"):
                 continue
             if path.startswith((f"{prefix}snap/", f"{prefix}wal/")):

@@ -5,7 +5,8 @@ from dataclasses import dataclass, fields
 
 import pytest
 
-from tests.unit.safeguards.agreement import COMPARED, Answer, ask, generate_states, has_writes
+from tests.unit.safeguards.agreement import Answer, ask, generate_states, has_writes
+from tests.unit.safeguards.deployments import COMPARED
 from tests.unit.safeguards.hazards import BEHIND, CURRENT, UNWRITTEN
 from tests.unit.safeguards.situation import Situation, State
 

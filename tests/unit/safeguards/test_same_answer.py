@@ -3,7 +3,8 @@
 import pytest
 
 from requorum.common.decisions import Decisions
-from tests.unit.safeguards.agreement import COMPARED, Answer, ask
+from tests.unit.safeguards.agreement import Answer, ask
+from tests.unit.safeguards.deployments import COMPARED
 from tests.unit.safeguards.hazards import (
     BAD_WAL,
     BEHIND,
