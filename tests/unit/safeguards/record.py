@@ -116,11 +116,7 @@ def record_three_members(cluster: Recorder) -> None:
     cluster.make_learner(NAMES)
     cluster.save("with-learner", learner=third)
 
-    cluster.wipe()
-    cluster.start(NAMES)
-    cluster.save("unwritten")
-    cluster.write(first, "other", 3)
-    cluster.save("other-history")
+    record_bootstrap(cluster, NAMES, "")
     cluster.ask(first, "set", "/network/config", "{}", api="2")
     cluster.save("with-v2")
 
@@ -130,22 +126,21 @@ def record_three_members(cluster: Recorder) -> None:
     cluster.save("other-cluster")
 
 
-def record_five_members(cluster: Recorder) -> None:
-    cluster.start(FIVE_NAMES, peers=FIVE_NAMES)
-    record_writes(cluster, "five-")
-
-    cluster.wipe()
-    cluster.start(FIVE_NAMES, peers=FIVE_NAMES)
-    cluster.save("five-unwritten")
-    cluster.write(NAMES[0], "other", 3)
-    cluster.save("five-other-history")
-
-
-def record_learner(cluster: Recorder, names: tuple[str, ...], prefix: str) -> None:
-    """Record a cluster whose last member has been a learner since before the first write."""
+def record_shape(cluster: Recorder, names: tuple[str, ...], prefix: str, learner: str = "") -> None:
+    """Record a cluster, and then the one that its emptied members bootstrap. Their files show which is the younger."""
     cluster.start(names, peers=names)
-    cluster.make_learner(names)
-    record_writes(cluster, prefix, learner=names[-1])
+    if learner:
+        cluster.make_learner(names)
+    record_writes(cluster, prefix, learner)
+    record_bootstrap(cluster, names, prefix)
+
+
+def record_bootstrap(cluster: Recorder, names: tuple[str, ...], prefix: str) -> None:
+    cluster.wipe()
+    cluster.start(names, peers=names)
+    cluster.save(f"{prefix}unwritten")
+    cluster.write(NAMES[0], "other", 3)
+    cluster.save(f"{prefix}other-history")
 
 
 def record_writes(cluster: Recorder, prefix: str, learner: str = "") -> None:
@@ -191,9 +186,9 @@ def record_purged_cluster(cluster: Recorder) -> None:
 SERIES = {
     "three": record_three_members,
     "purged": record_purged_cluster,
-    "five": record_five_members,
-    "learner": partial(record_learner, names=NAMES, prefix="learner-"),
-    "five-learner": partial(record_learner, names=FIVE_NAMES, prefix="five-learner-"),
+    "five": partial(record_shape, names=FIVE_NAMES, prefix="five-"),
+    "learner": partial(record_shape, names=NAMES, prefix="learner-", learner=NAMES[-1]),
+    "five-learner": partial(record_shape, names=FIVE_NAMES, prefix="five-learner-", learner=FIVE_NAMES[-1]),
 }
 
 
