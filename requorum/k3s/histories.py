@@ -76,6 +76,10 @@ def choose_data(survey: Survey, copies: Copies, consent: Consent) -> Kept:
     kept = _list_copies(decision.kept.records, copy_of)
     serving = next((copy for copy in kept if copy.is_serving), None)
     is_newest_lost = decision.later and not decision.needs_salvage
+    if serving and is_newest_lost:
+        # An intact member that is ahead would start with the very writes that were given up, and differ from the quorum.
+        ahead = [copy_of[record.source] for record in decision.later if not record.is_damaged]
+        kept = [copy for copy in kept if copy not in ahead]
     return Kept(
         serving=serving.servers if serving else (),
         idle=[copy for copy in kept if not copy.is_serving and not copy.path],

@@ -42,6 +42,7 @@ def diagnose_statefulset(survey: Survey, decisions: Decisions, inspector: Inspec
     try:
         work = plan_names(survey, _plan(survey, decisions, inspector, run), inspector)
         refuse_if(_check_lost_stay_stopped(work, decisions, mode))
+        refuse_if(_check_lost_members_left(survey, work))
         return _describe_work(survey, work, describe_loss(survey, work, inspector))
     except RefusalError as refusal:
         problems = list(refusal.problems)
@@ -138,6 +139,23 @@ def _check_lost_stay_stopped(work: Work, decisions: Decisions, mode: Mode) -> li
     summary = "It is declared lost, but its volume can be mounted, so the StatefulSet would keep running it."
     remedy = lines("To keep such a pod as a member, run:", command(invocation.instead(mode, without)))
     return [Problem("member-declared-lost", name, summary, remedy) for name in named]
+
+
+def _check_lost_members_left(survey: Survey, work: Work) -> list[Problem]:
+    """Return why the lost members are down, if there is no work. While they are listed, the cluster is not healthy."""
+    if _choose_verdict(survey, work) is not Verdict.HEALTHY:
+        return []
+    if work.abandoned:
+        return []  # The operator has accepted a loss, which a refusal would not state.
+    unchanged = "`--lost` removes its member only if another repair needs that."
+    problems = []
+    for name in work.lost:
+        replica = survey.replicas[name]
+        if not any(map(replica.is_listed_as, survey.members.members)):
+            continue
+        for problem in _explain_without_volume(survey, replica):
+            problems.append(replace(problem, summary=lines(problem.summary, unchanged)))
+    return problems
 
 
 def _require_login_after_rebuild(survey: Survey, work: Work, inspector: Inspector) -> None:
