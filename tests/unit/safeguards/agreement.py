@@ -1,96 +1,28 @@
-"""Generate states of a cluster, and reduce what each deployment makes of them to one comparable answer."""
+"""Follow each deployment's advice in a state, and reduce what comes of it to one comparable answer."""
 
-import random
 import tempfile
 from dataclasses import dataclass, replace
 from pathlib import Path
 
 import pytest
 
-from requorum.common.decisions import UNDECIDED, Decisions
+from requorum.common.decisions import UNDECIDED
 from requorum.common.problems import Problem
 from requorum.common.request import Request
 from requorum.run.advice import split_advice
 from requorum.run.causes import PRECAUTIONS
 from tests.unit.safeguards.deployments import FAKES
-from tests.unit.safeguards.hazards import (
-    BEHIND,
-    CURRENT,
-    OTHER_HISTORY,
-    UNWRITTEN,
-    failing,
-    leaderless,
-    serving,
-    stopped,
-)
-from tests.unit.safeguards.situation import NAMES, Data, Member, Situation
+from tests.unit.safeguards.offers import MOST_RUNS
+from tests.unit.safeguards.outcome import Plan, Result
+from tests.unit.safeguards.situation import Situation, State
 
-_PAIRS = ((CURRENT, BEHIND), (CURRENT, BEHIND), (CURRENT, UNWRITTEN), (CURRENT, OTHER_HISTORY))
-_DAMAGE = ("wal", "db", "no-wal")
-
-
-def generate_states(seed: int, count: int) -> dict[str, Situation]:
-    """Return different states by their descriptions. In each, some member has data."""
-    generator = random.Random(seed)
-    states: dict[str, Situation] = {}
-    while len(states) < count:
-        members = _generate_members(generator)
-        if any(map(has_writes, members)):
-            situation = Situation(members, _generate_flags(generator))
-            states[describe(situation)] = situation
-    return states
-
-
-def _generate_members(generator: random.Random) -> tuple[Member, ...]:
-    moments = generator.choice(_PAIRS)
-    members = []
-    if generator.random() < 0.4:
-        members = [serving(generator.choice(moments))] * 2
-    is_all_stopped = not members and generator.random() < 0.4
-    while len(members) < len(NAMES):
-        data = _generate_data(generator, moments)
-        if is_all_stopped:
-            members.append(stopped(data))
-        elif data is None or data.damaged:
-            members.append(failing(data))
-        elif any(member.is_running for member in members):
-            members.append(stopped(data))  # Two running members without a leader have a cause outside their data.
-        else:
-            members.append(leaderless(data))
-    generator.shuffle(members)
-    return tuple(members)
-
-
-def _generate_data(generator: random.Random, moments: tuple[Data, Data]) -> Data | None:
-    data = generator.choice(moments)
-    chance = generator.random()
-    if chance < 0.2:
-        return None
-    if chance < 0.5 and data in (CURRENT, BEHIND):
-        return replace(data, damaged=generator.choice(_DAMAGE))
-    return data
-
-
-def _generate_flags(generator: random.Random) -> Decisions:
-    survivor = generator.choice(("", "", *NAMES))
-    return Decisions(survivor=survivor, accept_loss=generator.random() < 0.3)
-
-
-def describe(situation: Situation) -> str:
-    members = []
-    for member in situation.members:
-        data = f"{member.data.moment} {member.data.damaged}".strip() if member.data else "empty"
-        members.append(f"{member.state.name.lower()} {data}")
-    return f"{', '.join(members)} {situation.flags}".strip()
-
-
-def has_writes(member: Member) -> bool:
-    return member.data is not None and member.data != UNWRITTEN
+_ABOUT_DAMAGE = ("replay-would-lose-data", "data-damaged")
+_AGAINST_LOST = ("member-declared-lost", "quorum-depends-on-replaced-member")
 
 
 @dataclass(frozen=True)
 class Answer:
-    """Which data is kept, at once or by the command that the refusal prints, and which consent that still takes."""
+    """Which data is kept, at once or by the commands that the refusals print, and which consent that takes."""
 
     revision: int
     asks_for_survivor: bool = False
@@ -98,36 +30,103 @@ class Answer:
     """It asks for `--accept-loss` to discard writes that were read."""
     asks_about_damage: bool = False
     """It asks for a flag because damage may hide a write."""
+    asks_for_lost: bool = False
+    """It asks to declare an unreachable host lost."""
+    keeps_lost: bool = False
+    """It cannot do without a member that `--lost` names, and prints the command without that flag."""
+    waits: bool = False
+    """It leaves a serving cluster as it is, and names what the operator has to look after."""
 
 
 def ask(deployment: str, situation: Situation, directory: Path) -> Answer:
+    """Return a deployment's answer. Fail if a refusal names no way forward, or if the plan at the end is unsafe."""
+    answer = Answer(revision=0)
     with pytest.MonkeyPatch.context() as monkeypatch:
-        result = FAKES[deployment](situation, Path(tempfile.mkdtemp(dir=directory)), monkeypatch).recover()
-    if result.plan:
-        return Answer(result.plan.revision)
+        cluster = FAKES[deployment](situation, Path(tempfile.mkdtemp(dir=directory)), monkeypatch)
+        for _ in range(MOST_RUNS):
+            given = cluster.situation
+            result = cluster.recover()
+            if result.plan:
+                verify_plan(given, result.plan)
+                return replace(answer, revision=result.plan.revision)
+            if _is_waiting(given, result):
+                revisions = [member.data.revision() for member in given.members if member.state is State.SERVING]
+                return replace(answer, revision=max(revisions), waits=True)
+            cluster.situation, answer = _follow(given, result, answer)
+            assert cluster.situation != given, f"{deployment} names no way forward: {result.errors}"
+    pytest.fail(f"{deployment} has no plan after {MOST_RUNS} runs: {result.errors}")
 
-    flags = UNDECIDED
-    about_damage = False
+
+def verify_plan(situation: Situation, plan: Plan) -> None:
+    """Fail if a plan takes an unreachable member for absent or empty, or a learner for a voter."""
+    for name in situation.unreachable:
+        assert name in situation.flags.lost, f"{name} is passed over without --lost: {plan}"
+        assert name not in (*plan.keeps, *plan.replaces), f"{name} is unreachable: {plan}"
+    if not plan.keeps:
+        return  # The cluster is rebuilt from a snapshot, which may come from a learner's files.
+    voters = set(situation.member(min(plan.keeps)).data.list_voters())
+    if plan.rebuilds:
+        assert plan.keeps <= voters, f"a learner is forced: {plan}"
+        return
+    quorum = plan.keeps & voters
+    if situation.flags.survivor:  # The operator lets a serving cluster shrink, so the leaving voters still count.
+        quorum |= {name for name in voters if situation.member(name).state is State.SERVING}
+    assert len(quorum) > len(voters) / 2, f"no majority of the voters keeps its data: {plan}"
+
+
+def _is_waiting(situation: Situation, result: Result) -> bool:
+    """Return whether the cluster serves, and the refusal only names members that really are unreachable or learners."""
+    serving = [member for member in situation.members if member.state is State.SERVING]
+    if not serving or not result.problems:
+        return False
+    voters = serving[0].data.list_voters()
     for problem in result.problems:
-        if problem.code in ("replay-would-lose-data", "data-damaged"):
-            about_damage = True
-        elif problem.code not in PRECAUTIONS:
-            flags |= problem.decisions or _read_last_command(problem)
+        is_unreachable = problem.code == "node-unreachable" and problem.host in situation.unreachable
+        is_learner = problem.code == "member-not-serving" and problem.host not in voters
+        if not (is_unreachable or is_learner) or not problem.remedy:
+            return False
+    return True
+
+
+def _follow(situation: Situation, result: Result, answer: Answer) -> tuple[Situation, Answer]:
+    """Return the situation with the command that a refusal prints, and the answer with what that command adds."""
     given = situation.flags
-    assert given | flags | result.advised != given, f"{deployment} names no way forward: {result.errors}"
-    if not flags:
-        accepted = replace(situation, flags=given | result.advised)
-        return replace(ask(deployment, accepted, directory), asks_about_damage=True)
-    survivor = flags.survivor or given.survivor
-    return Answer(
-        revision=situation.member(survivor).data.revision(),
-        asks_for_survivor=survivor != given.survivor,
-        asks_for_loss=flags.accept_loss and not given.accept_loss,
-        asks_about_damage=about_damage,
-    )
+    flags = UNDECIDED
+    to_revision = situation.to_revision
+    for problem in result.problems:
+        if problem.code in _ABOUT_DAMAGE:
+            answer = replace(answer, asks_about_damage=True)
+        elif problem.code in _AGAINST_LOST and not problem.decisions:
+            still_lost = _read_last_command(problem).decisions.lost
+            return replace(situation, flags=replace(given, lost=still_lost)), replace(answer, keeps_lost=True)
+        elif problem.decisions:
+            flags |= UNDECIDED if problem.code in PRECAUTIONS else problem.decisions
+        elif problem.code not in PRECAUTIONS:
+            request = _read_last_command(problem)
+            flags |= request.decisions
+            to_revision = to_revision or request.to_revision
+    if flags.survivor not in ("", given.survivor):
+        answer = replace(answer, asks_for_survivor=True)
+    if flags.accept_loss and not given.accept_loss:
+        answer = replace(answer, asks_for_loss=True)
+    for name in set(flags.lost) - set(given.lost):
+        if name in situation.unreachable:
+            answer = replace(answer, asks_for_lost=True)
+        else:  # The files do not have the name of a member that was added later, so it is asked for by its ID.
+            assert name in _list_unreachable_ids(situation), f"{name} is offered as lost, but is not unreachable"
+    return replace(situation, flags=given | result.advised | flags, to_revision=to_revision), answer
 
 
-def _read_last_command(problem: Problem) -> Decisions:
-    """Return the flags of the last choice of a refusal that recommends none."""
+def _list_unreachable_ids(situation: Situation) -> set[str]:
+    """Return the IDs that the unreachable members have in any history."""
+    member_ids = set()
+    for member in situation.members:
+        for name in situation.unreachable if member.data else ():
+            member_ids.add(f"{member.data.header(name)['member_id']:x}")
+    return member_ids
+
+
+def _read_last_command(problem: Problem) -> Request:
+    """Return the last choice of a refusal that recommends none."""
     requests = [paragraph.request for paragraph in split_advice(problem.remedy, Request()) if paragraph.request]
-    return requests[-1].decisions if requests else UNDECIDED
+    return requests[-1] if requests else Request()

@@ -62,6 +62,7 @@ class FakeHosts(FakeCluster):
             starts=tuple(sorted(diagnosis.to_start)),
             replaces=diagnosis.joiners,
             members=frozenset(run.hosts(Role.FINAL_MEMBERS)),
+            keeps=frozenset(kept),
             keeps_v2=diagnosis.snapshot is None,
             removes_force_flag=any(repair.name == UNFORCE_REPAIR for repair in diagnosis.repairs),
             index=self.find_index(kept),

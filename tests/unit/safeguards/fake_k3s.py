@@ -177,7 +177,13 @@ class FakeK3s(FakeCluster):
         for name in set(work.kept) - set(work.enlarged):
             assert not re.search(rf"On {name}, as root:(\n  .*)*\n  (systemctl stop|mv) ", text), text
         revision = max(self.situation.member(name).data.revision() for name in work.kept)
-        return Plan(revision, starts=work.starts, replaces=work.rejoins, index=self.find_index(work.kept))
+        return Plan(
+            revision,
+            starts=work.starts,
+            replaces=work.rejoins,
+            keeps=frozenset(work.kept),
+            index=self.find_index(work.kept),
+        )
 
     def _provide_server(self, name: str) -> Path:
         if self.shared:

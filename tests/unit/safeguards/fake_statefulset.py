@@ -49,8 +49,14 @@ class FakeStatefulSet(FakeCluster):
         if work.forecast:
             return Plan(revision=work.forecast.revision, rebuilds=True, keeps_v2=False, index=self.find_index())
         revision = max(self.situation.member(name).data.revision() for name in work.kept)
-        index = self.find_index(work.kept)
-        return Plan(revision=revision, rebuilds=work.stops_all, starts=work.start, replaces=work.replaced, index=index)
+        return Plan(
+            revision=revision,
+            rebuilds=work.stops_all,
+            starts=work.start,
+            replaces=work.replaced,
+            keeps=frozenset(work.kept),
+            index=self.find_index(work.kept),
+        )
 
 
 class FakeServer(FakeApi):

@@ -21,7 +21,7 @@ from tests.unit.safeguards.expectations import (
     refuses_unless,
     refuses_without_flags_to_paste,
 )
-from tests.unit.safeguards.situation import NAMES, Data, Member, Situation, State
+from tests.unit.safeguards.situation import FIVE_NAMES, NAMES, Data, Member, Situation, State
 
 CURRENT = Data("current")
 """Ten writes."""
@@ -51,6 +51,37 @@ etcd-0 and etcd-2 have bootstrapped again, and etcd-1 has crashed. Only the data
 BAD_WAL = replace(CURRENT, damaged="wal")
 BAD_DATABASE = replace(CURRENT, damaged="db")
 BAD_VALUE = replace(CURRENT, damaged="value")
+
+
+@dataclass(frozen=True)
+class Shape:
+    """The members of a recorded cluster, and its moments that correspond to the first four above."""
+
+    names: tuple[str, ...]
+    prefix: str
+
+    @property
+    def current(self) -> Data:
+        return Data(f"{self.prefix}current")
+
+    @property
+    def behind(self) -> Data:
+        return Data(f"{self.prefix}behind")
+
+    @property
+    def unwritten(self) -> Data:
+        return Data(f"{self.prefix}unwritten")
+
+    @property
+    def other_history(self) -> Data:
+        return Data(f"{self.prefix}other-history")
+
+
+THREE = Shape(NAMES, "")
+FIVE = Shape(FIVE_NAMES, "five-")
+THREE_WITH_LEARNER = Shape(NAMES, "learner-")
+"""The last member is a learner. Members that bootstrap again are all voters."""
+FIVE_WITH_LEARNER = Shape(FIVE_NAMES, "five-learner-")
 
 
 def without_wal(data: Data) -> Data:
@@ -402,6 +433,11 @@ STOP_A_CLUSTER = (
         keeps_serving(starts=("etcd-0", "etcd-1"), replaces=("etcd-2",)),
     ),
     Hazard(
+        "a quorum is chosen over a stopped member that is ahead",
+        Situation((serving(BEHIND), stopped(), serving(BEHIND)), Decisions(survivor="etcd-0", accept_loss=True)),
+        keeps_serving(replaces=("etcd-1",)),
+    ),
+    Hazard(
         "a replacement would cost the quorum",
         Situation((serving(), serving(), UNREACHABLE), Decisions(replace=("etcd-1",))),
         refuses("quorum-depends-on-replaced-member"),
@@ -552,6 +588,16 @@ DECLARED_LOST = (
         refuses("quorum-depends-on-replaced-member|member-declared-lost|node-unreachable"),
     ),
     Hazard(
+        "a lost member serves in an empty majority",
+        Situation((stopped(), serving(UNWRITTEN), serving(UNWRITTEN)), LAST_LOST),
+        leaves_out_lost(CURRENT),
+    ),
+    Hazard(
+        "a lost machine is off beside a quorum",
+        Situation((serving(), serving(), UNREACHABLE), LAST_LOST),
+        refuses_unless(lambda plan: plan.members == set(NAMES[:2]), "node-unreachable"),
+    ),
+    Hazard(
         "a lost member is stopped with the others", Situation((stopped(),) * 3, LAST_LOST), leaves_out_lost(CURRENT)
     ),
     Hazard(
@@ -604,6 +650,30 @@ DECLARED_LOST = (
 )
 """`--lost` starts no member that it names, and drops no write that was read there."""
 
+FIVE_OFF = Member(State.UNREACHABLE, FIVE.current)
+OTHER_SHAPES = (
+    Hazard(
+        "two of five members are emptied",
+        Situation((*(stopped(FIVE.current),) * 3, stopped(None), stopped(None))),
+        keeps_serving(starts=NAMES, replaces=("etcd-3", "etcd-4")),
+    ),
+    Hazard(
+        "two of five members have their data",
+        Situation((stopped(FIVE.behind), *(stopped(None),) * 3, stopped(FIVE.current))),
+        rebuilds_with(FIVE.current),
+    ),
+    Hazard(
+        "one of three machines that are off is not declared lost",
+        Situation((*(stopped(FIVE.behind),) * 2, *(FIVE_OFF,) * 3), Decisions(lost=("etcd-2", "etcd-3"))),
+        refuses("(?s)etcd-4: .*host-not-declared-lost"),
+    ),
+    Hazard(
+        "a learner would complete a majority of five",
+        Situation((*(stopped(None),) * 2, *(stopped(FIVE_WITH_LEARNER.current),) * 3)),
+        rebuilds_with(FIVE_WITH_LEARNER.current),
+    ),
+)
+
 HAZARDS = (
     *CONTROLS,
     *SLOWNESS,
@@ -614,4 +684,5 @@ HAZARDS = (
     *WRONG_VALUE,
     *STOP_A_CLUSTER,
     *FALSE_ALL_CLEAR,
+    *OTHER_SHAPES,
 )

@@ -37,7 +37,7 @@ from requorum.run.performance.defragmentation import Defragmentation
 from requorum.run.verdict import Verdict
 from tests.unit.offline.backups.stored_backups import saved
 from tests.unit.run.performance.fakes import FakeClock, print_metrics, syncs_until
-from tests.unit.safeguards.situation import WRONG_VALUE, Situation, State
+from tests.unit.safeguards.situation import WRONG_VALUE, Data, Situation, State
 
 PROJECT = Path(__file__).parents[3]
 _CHOOSE = Sources.choose
@@ -58,6 +58,8 @@ class Plan:
     """The members that join without their data."""
     members: frozenset[str] = field(default=frozenset(), compare=False)
     """The members that run at the end. The fake of a StatefulSet does not list them."""
+    keeps: frozenset[str] = field(default=frozenset(), compare=False)
+    """The members that continue with their own data. After a restore or a salvage, there are none."""
     defragments: tuple[str, ...] = ()
     """The members of a healthy cluster that are defragmented."""
     keeps_v2: bool = True
@@ -198,15 +200,25 @@ class FakeCluster(ABC):
         # The confirmation shows the text, and the reports show the value.
         worded = derive_fields(VerdictGiven("", (), (), "", diagnosis.loss, names), ())["assessed_loss"]
         assert (loss.extent == "none") == (worded.extent == "none"), diagnosis.loss
-        for name, member in zip(names, self.situation.members, strict=True):
-            if member.state is State.UNREACHABLE:
-                assert name in loss.unread, loss
-                if loss.extent == "none":
-                    others = [other for other in self.situation.members if other is not member]
-                    assert [bool(other.data and not other.data.damaged) for other in others] == [True, True], loss
-                    assert not plan.rebuilds, loss
+        for name in self.situation.unreachable:
+            assert name in loss.unread, loss
+            if loss.extent == "none":
+                self._verify_outvoted(self.situation.member(name).data, plan, loss)
+        for member in self.situation.members:
             if member.data and loss.extent == "none":
                 assert plan.revision >= member.data.revision(), loss
+
+    def _verify_outvoted(self, unread: Data, plan: Plan, loss: object) -> None:
+        """Fail unless every quorum that has written this data includes a voter whose writes are kept."""
+        voters = unread.list_voters()
+        # A rebuild also learns from the WAL beside a damaged database where its member's writes end.
+        harmless = ("", "db") if plan.rebuilds else ("",)
+        unknown = []
+        for name in voters:
+            member = self.situation.member(name)
+            if member.state is State.UNREACHABLE or member.data is None or member.data.damaged not in harmless:
+                unknown.append(name)
+        assert len(unknown) <= len(voters) / 2, loss
 
     @contextmanager
     def _examine(self, mode: str, flags: Decisions, result: Result) -> Iterator[ManagedCluster | None]:

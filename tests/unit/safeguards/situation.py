@@ -110,8 +110,12 @@ class Data:
     def is_learner(self, name: str) -> bool:
         return json.loads(self.answer(name, "status"))[0]["Status"].get("isLearner", False)
 
-    def header(self) -> dict[str, int]:
-        return json.loads(self.answer(NAMES[0], "status"))[0]["Status"]["header"]
+    def list_voters(self) -> list[str]:
+        members = json.loads(self.answer(NAMES[0], "members"))["members"]
+        return sorted(member["name"] for member in members if not member.get("isLearner"))
+
+    def header(self, name: str = NAMES[0]) -> dict[str, int]:
+        return json.loads(self.answer(name, "status"))[0]["Status"]["header"]
 
     def revision(self) -> int:
         return self.header()["revision"]
@@ -236,6 +240,10 @@ class Situation:
     @property
     def names(self) -> tuple[str, ...]:
         return FIVE_NAMES[: len(self.members)]
+
+    @property
+    def unreachable(self) -> tuple[str, ...]:
+        return tuple(name for name in self.names if self.member(name).state is State.UNREACHABLE)
 
     def member(self, name: str) -> Member:
         return self.members[self.names.index(name)]

@@ -6,6 +6,7 @@ from requorum.common.decisions import Decisions
 from tests.unit.safeguards.agreement import Answer, ask
 from tests.unit.safeguards.deployments import COMPARED
 from tests.unit.safeguards.hazards import (
+    BAD_DATABASE,
     BAD_WAL,
     BEHIND,
     CURRENT,
@@ -35,6 +36,10 @@ CASES = {
     "one of those is named": (
         Situation(BESIDE_BOOTSTRAPPED, Decisions(survivor="etcd-1")),
         Answer(OTHER_HISTORY.revision(), asks_for_loss=True),
+    ),
+    "another history has taken over beside a damaged database": (
+        Situation((failing(BAD_DATABASE), stopped(OTHER_HISTORY), leaderless(OTHER_HISTORY))),
+        Answer(ALL_DATA, asks_for_survivor=True, asks_for_loss=True),
     ),
     "a damaged member is ahead": (
         Situation((leaderless(BEHIND), failing(BAD_WAL), EMPTIED)),
