@@ -3,6 +3,8 @@
 from functools import partial
 from typing import get_args, get_type_hints
 
+import pytest
+
 from requorum.hosts.launchers.containers.pod_profile import PodProfile
 from requorum.hosts.runtimes.registry import RUNTIMES
 from requorum.plugin.deployments import IMPLEMENTATIONS
@@ -26,3 +28,8 @@ FURTHER_RUNTIMES = tuple(deployment for deployment in DEPLOYMENTS if deployment 
 def sample_deployments(number: int) -> tuple[str, ...]:
     """Return the deployments for a numbered case that does not depend on the runtime. The further ones take turns."""
     return (*COMPARED, FURTHER_RUNTIMES[number % len(FURTHER_RUNTIMES)])
+
+
+def list_marks(deployment: str) -> list[pytest.MarkDecorator]:
+    """Return the marks of a test that is repeated for the runtimes. Plain `tox` leaves out the further ones."""
+    return [pytest.mark.slow] if deployment in FURTHER_RUNTIMES else []

@@ -8,7 +8,7 @@ import pytest
 
 from requorum.etcd.tls.pem import certificates_of
 from tests.unit.cluster_pki import ROOT
-from tests.unit.safeguards.deployments import DEPLOYMENTS
+from tests.unit.safeguards.deployments import DEPLOYMENTS, list_marks
 from tests.unit.safeguards.expectations import Expectation, check_fails, check_passes, refuses
 from tests.unit.safeguards.fake_tls import Tls, TlsHosts, TlsK3s, TlsStatefulSet
 from tests.unit.safeguards.hazards import HEALTHY, leaderless, stopped
@@ -129,7 +129,7 @@ HAZARDS = (
     ),
 )
 COMBINATIONS = [
-    pytest.param(hazard, deployment, id=f"{deployment}: {hazard.name}")
+    pytest.param(hazard, deployment, marks=list_marks(deployment), id=f"{deployment}: {hazard.name}")
     for hazard in HAZARDS
     for deployment in DEPLOYMENTS
     if deployment not in hazard.cannot_arise

@@ -189,6 +189,7 @@ def test_drawn_states(state, deployment, tmp_path, monkeypatch):
     check(state, deployment, tmp_path, monkeypatch)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("state", "deployment"), [(state, name) for state in EXAMPLES for name in EXAMPLES[state]])
 def test_examples(state, deployment, tmp_path, monkeypatch):
     check(state, deployment, tmp_path, monkeypatch)

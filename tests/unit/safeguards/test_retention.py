@@ -20,7 +20,7 @@ from requorum.run.backup.procedure import take_backup
 from requorum.statefulset import backup as statefulset_backup
 from tests.encrypted_backups import new_key
 from tests.unit.safeguards import fake_hosts, fake_statefulset
-from tests.unit.safeguards.deployments import DEPLOYMENTS, FAKES
+from tests.unit.safeguards.deployments import DEPLOYMENTS, FAKES, list_marks
 from tests.unit.safeguards.outcome import Result
 from tests.unit.safeguards.situation import NAMES, WRONG_VALUE, Data, EtcdctlError, Member, Situation, State
 
@@ -98,7 +98,7 @@ class RecordedJob:
         return replace(manifest, consistent_index=cluster.status.raft_index)
 
 
-@pytest.fixture(params=[deployment for deployment in DEPLOYMENTS if deployment not in CANNOT_ARISE])
+@pytest.fixture(params=[pytest.param(name, marks=list_marks(name)) for name in DEPLOYMENTS if name not in CANNOT_ARISE])
 def back_up(request, tmp_path, monkeypatch):
     """Return a function that runs `backup` in a situation, by default with `--keep 1`."""
     monkeypatch.setattr(fake_hosts, "FakeRemote", RemoteWithUptime)

@@ -86,6 +86,7 @@ def find_fault(result: Result, intact: Plan, question: str, way: str, *, is_runn
     return f"it refuses: {refusal}"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("role", ROLES)
 @pytest.mark.parametrize("deployment", ["service", "statefulset", "k3s"])
 def test_each_spoiled_answer_keeps_the_plan_or_protects_data(deployment, role, spoiler, tmp_path, monkeypatch):
