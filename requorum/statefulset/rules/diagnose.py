@@ -145,8 +145,6 @@ def _check_lost_members_left(survey: Survey, work: Work) -> list[Problem]:
     """Return why the lost members are down, if there is no work. While they are listed, the cluster is not healthy."""
     if _choose_verdict(survey, work) is not Verdict.HEALTHY:
         return []
-    if work.abandoned:
-        return []  # The operator has accepted a loss, which a refusal would not state.
     unchanged = "`--lost` removes its member only if another repair needs that."
     problems = []
     for name in work.lost:

@@ -10,7 +10,7 @@ from requorum.statefulset.data.copies import Copies, Directories, list_volume
 from requorum.statefulset.data.nearby import read_nearby_data
 from requorum.statefulset.facts.volume import NearbyData, Volume
 from requorum.statefulset.rules.causes import not_mounted
-from tests.unit.statefulset.builders import EMPTY, REVISION, absent, crashing, pod, serving, survey, volume
+from tests.unit.statefulset.builders import EMPTY, REVISION, absent, crashing, pod, serving, survey, volume, workload
 from tests.unit.statefulset.fake_inspector import FakeInspector, diagnose, refusal, work_of
 
 AHEAD = volume(2, revision=REVISION + 10, damage=("The WAL is damaged.",))
@@ -18,6 +18,7 @@ ONE_DOWN = survey(serving(0), serving(1), crashing(2))
 STUCK = absent(2, pod=pod(2, waiting="ContainerCreating"))
 UNMOUNTABLE = Volume(obstacle=not_mounted("etcd-2", "No pod can mount its volume.", ""))
 LOST = Decisions(lost=("etcd-2",))
+KEEP_QUORUM = Decisions(survivor="etcd-0", accept_loss=True)
 STOPPED = survey(*map(absent, range(3)))
 RENAMED = NearbyData("/data/member.bak", "nearby/old", highest_revision=0, wal_end=300)
 
@@ -68,7 +69,15 @@ def test_the_volume_of_a_lost_pod_is_salvaged_if_it_can_be_read():
 def test_a_quorum_does_not_displace_the_volume_of_a_lost_pod():
     cluster = survey(serving(0), serving(1), STUCK)
     refusal(diagnose(cluster, {2: AHEAD}, LOST), "split-history")
-    diagnosis = diagnose(cluster, {2: AHEAD}, LOST | Decisions(survivor="etcd-0", accept_loss=True))
+    # With consent, nothing is left to repair. The pod is still a member, so the cluster is not healthy either.
+    refusal(diagnose(cluster, {2: AHEAD}, LOST | KEEP_QUORUM), "volume-not-mounted")
+
+
+def test_a_repair_beside_a_lost_pod_states_the_writes_that_only_its_volume_has():
+    five = workload(spec={"replicas": 5})
+    first, second, fourth = (serving(number, five, listed=(0, 1, 2, 3, 4)) for number in (0, 1, 3))
+    cluster = survey(first, second, STUCK, fourth, crashing(4), of=five)
+    diagnosis = diagnose(cluster, {2: AHEAD, 4: EMPTY}, LOST | KEEP_QUORUM)
     assert work_of(diagnosis).abandoned == ("etcd-2",)
     assert "1 key that only etcd-2 has" in diagnosis.loss
 
