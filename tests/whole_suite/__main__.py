@@ -1,11 +1,14 @@
-"""Print the state of the whole suite. Once it is complete, put the ledger aside, so that the next run begins anew."""
+"""Print the state of the whole suite, and record a run in which every test has had its turn.
+
+Once the suite is complete, the ledger is put aside, so that the next run begins anew.
+"""
 
 import sys
 from pathlib import Path
 
 import pytest
 
-from tests.whole_suite import ledger
+from tests.whole_suite import ledger, record
 from tests.whole_suite.summary import read_shipped_steps, summarize
 
 
@@ -19,7 +22,7 @@ class Collector:
         session.items.clear()  # pytest would list them.
 
 
-def main(directory: Path, shipped: dict[str, list[str]]) -> int:
+def main(directory: Path, shipped: dict[str, list[str]], record_file: Path) -> int:
     collector = Collector()
     quiet = ["-qq", "-W", "ignore::pytest.PytestAssertRewriteWarning"]  # Reading the steps has imported some modules.
     code = pytest.main([str(directory), "--collect-only", *quiet], plugins=[collector])
@@ -31,6 +34,9 @@ def main(directory: Path, shipped: dict[str, list[str]]) -> int:
     results = ledger.read_results(collector.tests)
     summary = summarize([test.nodeid for test in collector.tests], results, shipped)
     print("\n".join(summary.lines))
+    if len(results) == len(collector.tests):
+        record.write(record.describe_run(list(results.values()), is_complete=summary.is_complete), record_file)
+        print(f"This run has replaced the record in {record_file}. Commit that file.")
     if not summary.is_complete:
         print(f"The suite is NOT complete. `tox -e all` continues it. To begin anew, delete {ledger.FILE}.")
         return 1
@@ -42,4 +48,4 @@ def main(directory: Path, shipped: dict[str, list[str]]) -> int:
 
 
 if __name__ == "__main__":
-    sys.exit(main(ledger.PROJECT / "tests", read_shipped_steps()))
+    sys.exit(main(ledger.PROJECT / "tests", read_shipped_steps(), record.FILE))

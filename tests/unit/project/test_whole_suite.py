@@ -4,12 +4,13 @@ import os
 import subprocess
 import sys
 import tarfile
+from dataclasses import replace
 from datetime import UTC, datetime
 
 import pytest
 
 from tests.releases import PROJECT
-from tests.whole_suite import coverage
+from tests.whole_suite import coverage, record
 from tests.whole_suite.ledger import Result
 from tests.whole_suite.summary import read_shipped_steps, summarize
 
@@ -71,22 +72,51 @@ def test_only_the_code_that_has_run_counts_as_passed(tmp_path):
     assert run_suite(tmp_path, editing + "def test_later(): fail\n") == (1, ["later"])
 
 
+SUMMARY = """
+import sys
+from pathlib import Path
+from tests.whole_suite.__main__ import main
+
+sys.exit(main(Path(), {}, Path("record.json")))
+"""
+
+
 @pytest.mark.always
-def test_the_summary_succeeds_only_once_for_a_complete_run(tmp_path):
-    summary = "import pathlib, sys; from tests.whole_suite.__main__ import main; sys.exit(main(pathlib.Path(), {}))"
-    source = "def test_first(): pass\ndef test_second(): pass\n"
+def test_only_a_whole_run_is_recorded_and_the_summary_succeeds_only_once(tmp_path):
+    record_file = tmp_path / "record.json"
+    source = "def test_first(): pass\ndef test_second(): assert os.path.exists('repaired')\n"
     run_suite(tmp_path, source, "-k", "first")
-    partial = run_python(tmp_path, "-c", summary)
+    partial = run_python(tmp_path, "-c", SUMMARY)
     assert (partial.returncode, "1 have not run" in partial.stdout) == (1, True), partial.stdout
+    assert not record_file.exists()
 
     run_suite(tmp_path, source)
-    assert run_python(tmp_path, "-c", summary).returncode == 0
+    assert run_python(tmp_path, "-c", SUMMARY).returncode == 1
+    failed = record.read(record_file)
+    assert (failed.result, list(failed.not_passed)) == ("incomplete", ["test_some.py::test_second"])
+
+    (tmp_path / "repaired").touch()
+    run_suite(tmp_path, source)
+    assert run_python(tmp_path, "-c", SUMMARY).returncode == 0
     assert (tmp_path / "suite-finished.jsonl").exists()
-    assert run_python(tmp_path, "-c", summary).returncode == 1
+    assert run_python(tmp_path, "-c", SUMMARY).returncode == 1
+    passed = record.read(record_file)
+    assert (passed.result, passed.outcomes) == ("complete", {"passed": 2})
 
 
 def result(test, outcome="passed", entered=()):
     return Result(test, "", outcome, "the reason", 1, "2027-01-01T00:00:00+00:00", "abc", list(entered), [])
+
+
+def test_the_record_has_the_time_of_the_run_and_of_each_file():
+    results = [
+        replace(result("b.py::long"), seconds=600),
+        replace(result("a.py::one"), seconds=1.5),
+        replace(result("a.py::two"), seconds=60, at="2027-01-01T00:02:00+00:00"),
+    ]
+    described = record.describe_run(results, is_complete=True)
+    assert (described.commits, described.minutes) == (["abc"], 10)
+    assert described.seconds_of_file == {"a.py": 61.5, "b.py": 600}
 
 
 def summarize_with(*results):
