@@ -83,7 +83,9 @@ def test_first_node_survives_behind_and_the_last_restores_the_quorum(lab: Lab) -
     kubernetes.wait_ready(lab, [FIRST])
     with api_load(lab) as writes:
         writes.wait_for(20)
-        done = run(lab)
+        refusal = run(lab)
+        assert_outcome(refusal, exit=6, outcome="refused", verdict="unproven", problems=["force-not-requested"])
+        done = run(lab, "--survivor", lab.host(FIRST).name)
     assert_outcome(done, exit=0, outcome="recovered", verdict="lost")
     assert_control_plane(lab, objects | as_objects(writes.acknowledged), lost)
     assert create(lab, FIRST, "after", 1)["after-0"][1] > MARGIN

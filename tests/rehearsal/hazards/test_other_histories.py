@@ -83,9 +83,8 @@ def test_running_survivor_is_stopped_first_and_an_abort_protects_it(lab3: Lab, t
     assert_outcome(refusal, exit=6, outcome="refused", verdict="unproven", problems=["other-cluster-bootstrapped"])
     assert refusal.summary["changes_made"] == 0
 
+    # The survivor disturbs the other cluster's elections. Whenever that cluster serves, only the flag stops it.
     inventory = _accepting(lab3, tmp_path)
-    refusal = run(lab3, inventory=inventory)  # The inventory's keys do not stop a cluster that takes writes.
-    assert_outcome(refusal, exit=6, outcome="refused", verdict="unproven", problems=["force-not-requested"])
     kill(lab3, "--survivor", "etcd-0", after=At(step="list_only_survivor"), inventory=inventory)
     assert_outcome(run(lab3, "--abort", inventory=inventory), exit=0, outcome="aborted", verdict="lost")
     assert [bool(lab3.run(host, "pidof etcd || true").stdout) for host in lab3.hosts] == [True, False, False]
