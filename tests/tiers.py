@@ -5,7 +5,7 @@ A test without such a marker gets that of its directory. CONTRIBUTING.md says wh
 
 import pytest
 
-TIERS = ("quick", "bare", "always", "rotating", "on_request")
+TIERS = ("quick", "bare", "always", "rotating")
 
 TIER_OF_DIRECTORY = {
     # These tests spend their time in bash, sshd or another Python.

@@ -1,7 +1,6 @@
 """Fixtures for tests against real etcd versions on loopback. They need root, for the sandbox etcd's network namespace."""
 
 import os
-from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
@@ -9,7 +8,6 @@ import pytest
 from lab import binaries
 from tests.real_etcd.etcd_versions import SUITES, EtcdUnavailableError, get
 from tests.real_etcd.tail_cluster import Etcd
-from tests.real_etcd.tail_results import Results
 
 SEED = os.environ.get("REQUORUM_SEED", "1")
 OWN_ETCD = os.environ.get("REQUORUM_ETCD", "")
@@ -42,16 +40,6 @@ def etcds(pytestconfig: pytest.Config) -> list[Etcd]:
 def seed() -> str:
     """The seed for all random choices."""
     return SEED
-
-
-@pytest.fixture(scope="session")
-def results(seed: str) -> Iterator[Results]:
-    """Collect the result tables of a full run, and write them to the file named by REQUORUM_TAIL_RESULTS."""
-    found = Results(seed)
-    yield found
-    out = os.environ.get("REQUORUM_TAIL_RESULTS")
-    if out and found.tables:
-        Path(out).write_text(found.page(), encoding="utf-8")
 
 
 def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter, config: pytest.Config) -> None:

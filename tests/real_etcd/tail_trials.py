@@ -12,7 +12,7 @@ from pathlib import Path
 from requorum.etcd.storage.expected_state import parse_keys
 from requorum.etcd.storage.mvcc import Key
 from tests.real_etcd.tail_cluster import Cluster, Etcd, Member, b64, until
-from tests.real_etcd.tail_host import REFUSED, Outcome, kept
+from tests.real_etcd.tail_host import PREDICTED, REFUSED, UNLIKE, Outcome, kept
 from tests.real_etcd.tail_images import KINDS, image
 from tests.real_etcd.tail_load import Load
 from tests.real_etcd.tail_logs import logs
@@ -75,6 +75,22 @@ def trials(
                 return
 
 
+def verify_images(
+    etcds: list[Etcd], seed: str, loads: tuple[str, ...], count: int, folder: Path, *, per_cluster: int
+) -> list[Trial]:
+    """Run and print the trials. None may differ from its prediction."""
+    tried = []
+    for trial in trials(etcds, seed, loads, count, folder, per_cluster=per_cluster):
+        print(trial.description[:300], flush=True)
+        tried.append(trial)
+    assert [trial.description for trial in tried if trial.outcome.word == UNLIKE] == []
+    return tried
+
+
+def list_predicted(tried: list[Trial]) -> list[Trial]:
+    return [trial for trial in tried if trial.outcome.word == PREDICTED]
+
+
 @dataclass(frozen=True)
 class Loss:
     """One power loss under load: how many acknowledged writes in the survivor's WAL were lost by a forced start.
@@ -97,6 +113,17 @@ class Loss:
             f"{self.version}  {self.image:32}  {self.acknowledged} acknowledged, {self.elsewhere} held by lost members "
             f"only, {self.tail} entries kept; lost: stock {self.stock}, Requorum {self.ours}  {self.wrong}"
         )
+
+
+def verify_losses(etcds: list[Etcd], seed: str, count: int, folder: Path) -> list[Loss]:
+    """Cause and print power losses, on each version in turn. Requorum may lose no write in any."""
+    losses = []
+    for number in range(count):
+        loss = lose(etcds[number % len(etcds)], f"{seed}-{number}", folder / str(number), join=number % 5 == 0)
+        print(loss.description, flush=True)
+        losses.append(loss)
+    assert [loss.description for loss in losses if loss.wrong or loss.ours] == []
+    return losses
 
 
 def lose(etcd: Etcd, seed: str, folder: Path, *, join: bool) -> Loss:

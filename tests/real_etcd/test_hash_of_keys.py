@@ -10,7 +10,8 @@ import pytest
 from requorum.etcd.api.responses import Hash, parse_hash
 from requorum.hosts.facts.state import key_pages
 from requorum.hosts.facts.state.api import checksum_command, hash_command
-from tests.real_etcd.tail_cluster import Cluster, Etcd, Member, b64, until
+from tests.real_etcd.etcd_versions import SUITES
+from tests.real_etcd.tail_cluster import Cluster, Etcd, Member, b64
 from tests.real_etcd.writes import put
 
 KEYS = 1500
@@ -27,30 +28,35 @@ def hash_of(member: Member, revision: int, *, of_keys: bool = True) -> subproces
 
 
 def equal_hash(members: list[Member], revision: int, *, of_keys: bool = True) -> Hash:
+    hashes = set()
     for member in members:
-        until("the revision", lambda member=member: hash_of(member, revision, of_keys=of_keys).returncode == 0)  # type: ignore[misc]
-    found = [parse_hash(hash_of(member, revision, of_keys=of_keys).stdout) for member in members]
-    assert len(set(found)) == 1
-    return found[0]
+        member.wait_for_wal()  # Its linearizable read also shows that the member has reached the revision.
+        done = hash_of(member, revision, of_keys=of_keys)
+        assert done.returncode == 0, done.stderr
+        hashes.add(parse_hash(done.stdout))
+    [common] = hashes
+    return common
 
 
-@pytest.mark.parametrize("which", [slice(1), slice(None)], ids=["one", "all"])
-def test_members_are_compared_by_their_keys(etcds: list[Etcd], tmp_path: Path, which: slice) -> None:
-    for etcd in etcds[which]:
-        with Cluster.of(etcd, tmp_path / etcd.version, 2) as cluster:
-            one = cluster.members[0]
-            assert hash_of(one, 1).returncode == 0, "an empty store has a hash, too"
-            first = put(one, {f"k/{n:05}": f"value {n}" for n in range(KEYS)} | dict.fromkeys(AWKWARD, "x"))
-            before = equal_hash(cluster.members, first)
-            # Change keys on both sides of each kind of bound. The hash at an old revision must not change.
-            for name in ("k/00997", "k/00998", "k/01200\0a", "k/01200\0b", "\0first", "ü last", *AWKWARD):
-                later = put(one, {name: "another value"})
-                assert equal_hash(cluster.members, later) not in (before, equal_hash(cluster.members, later - 1))
-            assert equal_hash(cluster.members, first) == before
+@pytest.mark.parametrize("turn", range(len(SUITES)))
+def test_members_are_compared_by_their_keys(etcds: list[Etcd], tmp_path: Path, turn: int) -> None:
+    with Cluster.of(etcds[turn % len(etcds)], tmp_path / "cluster", 2) as cluster:
+        one = cluster.members[0]
+        assert hash_of(one, 1).returncode == 0, "an empty store has a hash, too"
+        first = put(one, {f"k/{n:05}": f"value {n}" for n in range(KEYS)} | dict.fromkeys(AWKWARD, "x"))
+        hashes = [equal_hash(cluster.members, first)]
 
-            unknown = hash_of(one, later + 1000)
-            assert (unknown.returncode, unknown.stdout) == (1, "")
-            assert "future revision" in unknown.stderr
+        # Change keys on both sides of each kind of bound. The hash at an old revision must not change.
+        for name in ("k/00997", "k/00998", "k/01200\0a", "k/01200\0b", "\0first", "ü last", *AWKWARD):
+            later = put(one, {name: "another value"})
+            hashes.append(equal_hash([one], later))
+        assert len(set(hashes)) == len(hashes)
+        assert equal_hash(cluster.members, later) == hashes[-1]
+        assert equal_hash(cluster.members, first) == hashes[0]
+
+        unknown = hash_of(one, later + 1000)
+        assert (unknown.returncode, unknown.stdout) == (1, "")
+        assert "future revision" in unknown.stderr
 
 
 def test_pages_are_bounded_in_bytes(etcds: list[Etcd], tmp_path: Path) -> None:

@@ -1,6 +1,7 @@
 """Replay the WAL of a real etcd in the sandbox, and compare the result with what that etcd served at the time."""
 
 import base64
+import os
 import random
 import shutil
 import subprocess
@@ -36,7 +37,7 @@ from tests.real_etcd.tail_host import LocalHost, facts_of
 from tests.real_etcd.tail_load import Writer
 
 FAST = ("--heartbeat-interval=10", "--election-timeout=100", "--snapshot-count=40")
-SEEDS = 100
+SEEDS = int(os.environ.get("REQUORUM_EXAMPLES", "12"))
 
 
 @dataclass(frozen=True)

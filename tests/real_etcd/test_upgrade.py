@@ -1,6 +1,6 @@
 """What `inspect` and `check` say about an upgrade to 3.6, on files that real etcd 3.4 and 3.5 have written.
 
-If REQUORUM_ETCD names a directory with etcd 3.6, the tests marked `on_request` let it judge the answers. They also follow
+If REQUORUM_ETCD names a directory with etcd 3.6, the last two tests let it judge the answers. They also follow
 the remedies, with Debian's newest 3.5.
 """
 
@@ -284,7 +284,6 @@ def test_a_database_that_lags_is_no_obstacle(tmp_path: Path, capfd: pytest.Captu
         assert inspect(member.data, capfd) == []
 
 
-@pytest.mark.on_request
 def test_etcd_3_6_agrees(etcd_3_6: Etcd, cluster: Cluster, case: Case, capfd: pytest.CaptureFixture[str]) -> None:
     ids = list_ids(cluster.members[0])
     codes = ask(cluster, capfd)
@@ -293,7 +292,6 @@ def test_etcd_3_6_agrees(etcd_3_6: Etcd, cluster: Cluster, case: Case, capfd: py
     assert case.reaction in reaction
 
 
-@pytest.mark.on_request
 def test_the_remedy_works(etcd_3_6: Etcd, cluster: Cluster, case: Case, capfd: pytest.CaptureFixture[str]) -> None:
     ids = list_ids(cluster.members[0])
     case.remedy(cluster)

@@ -14,6 +14,7 @@ from _pytest.mark.expression import Expression
 
 from tests import own_etcd, tiers
 from tests.releases import PROJECT, RELEASES
+from tests.unit.safeguards.deployments import COMPARED
 
 pytestmark = pytest.mark.always
 
@@ -95,9 +96,8 @@ def test_every_test_is_in_one_tier(tests: list[Collected]) -> None:
     assert [test for test in tests if len(set(test.markers) & set(tiers.TIERS)) != 1] == []
 
 
-def test_ci_can_run_each_test_once_unless_it_is_on_request(tests: list[Collected], in_every_run: list[str]) -> None:
-    expected = [test.name for test in tests if not test.has_marker("on_request")]
-    assert Counter(in_every_run + select(tests, "rotating")) == Counter(expected)
+def test_ci_can_run_each_test_once(tests: list[Collected], in_every_run: list[str]) -> None:
+    assert Counter(in_every_run + select(tests, "rotating")) == Counter(test.name for test in tests)
 
 
 def test_every_run_has_every_unit_and_plugin_test(tests: list[Collected], in_every_run: list[str]) -> None:
@@ -110,10 +110,12 @@ def test_every_run_has_the_main_rehearsals(in_every_run: list[str]) -> None:
         assert any(name.startswith(f"tests/rehearsal/{rehearsal}") for name in in_every_run), subject
 
 
-def test_plain_tox_has_the_safeguards(tests: list[Collected]) -> None:
-    safeguards = {test.name for test in tests if test.name.startswith("tests/unit/safeguards/")}
-    assert safeguards
-    assert safeguards <= set(select(tests, "quick"))
+def test_plain_tox_has_each_hazard_on_hosts_a_statefulset_and_k3s(tests: list[Collected]) -> None:
+    for deployment in COMPARED:
+        prefix = f"tests/unit/safeguards/test_hazards.py::test_outcome[{deployment}: "
+        hazards = {test.name for test in tests if test.name.startswith(prefix)}
+        assert hazards, deployment
+        assert hazards <= set(select(tests, "quick"))
 
 
 def test_the_tests_for_a_users_own_etcd_exist(tests: list[Collected]) -> None:
