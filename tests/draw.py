@@ -12,7 +12,7 @@ import pytest
 
 TURN = 7
 """Increase it by one for each issue, and run the draw before you submit."""
-TURNS = 16
+TURNS = 32
 """It is chosen so that all of CI takes about 45 minutes."""
 
 
