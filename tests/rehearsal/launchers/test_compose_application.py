@@ -224,10 +224,13 @@ def test_printed_commands_and_the_guide_recover_three_members_in_one_project(sho
     shutil.copy(shop.directory / "snapshot.db", project)
 
     shop.shell("sed -i s,./unused:/unused,./etcd1:/etcd-data, compose.yaml")
-    *_, variables, restore = re.findall(r"```sh\n(.*?)```", (PROJECT / GUIDE).read_text(), re.DOTALL)
+    guide = (PROJECT / GUIDE).read_text()
+    *_, variables, restore = re.findall(r"```sh\n(.*?)```", guide, re.DOTALL)
     variables = variables.replace("owner=0", "owner=1001")
+    commands = re.findall(r"Run `(token=.*?)` once", guide)
     for name in names:
-        shop.shell(textwrap.dedent(variables.replace("etcd1", name, 4) + restore))
+        commands.append(textwrap.dedent(variables.replace("etcd1", name, 4) + restore))
+    shop.shell("\n".join(commands))
     shop.shell("docker compose up -d")
     for name in names:
         shop.etcdctl = f"docker exec {name} etcdctl"
