@@ -77,7 +77,7 @@ def choose_data(survey: Survey, copies: Copies, consent: Consent) -> Kept:
     serving = next((copy for copy in kept if copy.is_serving), None)
     is_newest_lost = decision.later and not decision.needs_salvage
     if serving and is_newest_lost:
-        # An intact member that is ahead would start with the very writes that were given up, and differ from the quorum.
+        # An intact member that is ahead would start with the discarded writes, and differ from the quorum.
         ahead = [copy_of[record.source] for record in decision.later if not record.is_damaged]
         kept = [copy for copy in kept if copy not in ahead]
     return Kept(

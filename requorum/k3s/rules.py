@@ -264,7 +264,7 @@ class Judge:
         if len(self._serving) >= quorum_of(len(voters)):
             return True
         if not self._kept.serving:
-            return False  # Only discarded data is served, and no flag would keep that quorum.
+            return False  # The serving members have only discarded data, so their quorum need not be kept.
         # `--replace` and `--lost` must not turn a serving cluster into one that needs a restore.
         replaced = [name for name in leaving if self.inventory.host(name).replace or name in self._list_lost()]
         if replaced:

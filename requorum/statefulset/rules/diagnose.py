@@ -42,7 +42,7 @@ def diagnose_statefulset(survey: Survey, decisions: Decisions, inspector: Inspec
     try:
         work = plan_names(survey, _plan(survey, decisions, inspector, run), inspector)
         refuse_if(_check_lost_stay_stopped(work, decisions, mode))
-        refuse_if(_check_lost_members_left(survey, work))
+        refuse_if(_check_lost_still_listed(survey, work))
         return _describe_work(survey, work, describe_loss(survey, work, inspector))
     except RefusalError as refusal:
         problems = list(refusal.problems)
@@ -141,8 +141,8 @@ def _check_lost_stay_stopped(work: Work, decisions: Decisions, mode: Mode) -> li
     return [Problem("member-declared-lost", name, summary, remedy) for name in named]
 
 
-def _check_lost_members_left(survey: Survey, work: Work) -> list[Problem]:
-    """Return why the lost members are down, if there is no work. While they are listed, the cluster is not healthy."""
+def _check_lost_still_listed(survey: Survey, work: Work) -> list[Problem]:
+    """Return the faults of lost pods that are still members, if the run would otherwise call the cluster healthy."""
     if _choose_verdict(survey, work) is not Verdict.HEALTHY:
         return []
     unchanged = "`--lost` removes its member only if another repair needs that."
